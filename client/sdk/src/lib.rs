@@ -25,6 +25,8 @@ mod environment;
 mod epoch;
 mod error;
 mod header;
+#[doc(hidden)]
+pub mod internal;
 mod keeper;
 mod kv;
 mod lease;

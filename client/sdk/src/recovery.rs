@@ -4,9 +4,13 @@ use std::collections::BTreeMap;
 use std::io::{self, Read};
 
 use conclave_proto::ErrorCode;
+use conclave_proto::v1::backup_client::BackupClient;
 use conclave_proto::v1::recovery_client::RecoveryClient;
 use conclave_proto::v1::restore_request::Part;
-use conclave_proto::v1::{self, PauseStatusRequest, RestoreRequest};
+use conclave_proto::v1::{self, PauseStatusRequest, RestoreRequest, backup_upload};
+use conclave_routes::restore::{FEATURE_LEVEL, Options, Outcome, Undone};
+use conclave_routes::status::HEALTH;
+use conclave_routes::{ResponseData as _, UNEXPECTED};
 
 use crate::cluster::Route;
 use crate::error::Error;
@@ -38,8 +42,9 @@ pub struct RestoreReport {
     pub epoch: u64,
     /// Whether the cluster is paused after the restore.
     pub paused: bool,
-    /// For the cluster's own snapshot, the later changes by kind: `revoked_certificates`,
-    /// `key_versions`, `rotated_passwords` and `issued_credentials`.
+    /// The later changes by kind, if the cluster's own snapshot is restored without merging the
+    /// state that it replaces: `revoked_certificates`, `key_versions`, `rotated_passwords` and
+    /// `issued_credentials`. After a merge, the report of lost writes has the rest.
     pub undone: BTreeMap<String, UndoneChanges>,
     /// Messages for the operator.
     pub warnings: Vec<String>,
@@ -147,4 +152,70 @@ impl Operator {
             status => status.map(Some),
         }
     }
+}
+
+/// A restore with all the options of the HTTP API.
+#[derive(Debug, Clone, Default)]
+pub struct Restore {
+    /// As in [`RestoreOptions`].
+    pub force: bool,
+    /// As in [`RestoreOptions`].
+    pub dry_run: bool,
+    /// The others.
+    pub options: Options,
+}
+
+/// The response to a [`Restore`].
+#[derive(Debug)]
+pub struct Restored {
+    /// The log index at which the snapshot took effect; 0 for a dry run.
+    pub revision: u64,
+    /// What it did, or would do.
+    pub outcome: Outcome,
+    /// Messages for the operator.
+    pub warnings: Vec<String>,
+}
+
+/// Like [`Operator::restore`], with all options and the whole outcome.
+///
+/// # Errors
+/// `Argument` if an older server might ignore an option.
+pub async fn restore<R: Read + Send + 'static>(
+    operator: &Operator,
+    Restore { force, dry_run, options }: &Restore,
+    open: impl Fn() -> io::Result<R>,
+) -> Result<Restored, Error> {
+    open().map_err(unreadable)?;
+    let (force, dry_run, client) = (*force, *dry_run, operator.client.long_running());
+    let health = operator.client.logical().call_typed(&HEALTH.call(&[], &())).await;
+    if !health.as_ref().is_ok_and(|it| it.feature_level >= Some(FEATURE_LEVEL)) {
+        if options.needs_feature_level() {
+            health?;
+            let message = "these options need an unsealed cluster in which every member is upgraded";
+            return Err(Error::Argument { message: message.into() });
+        }
+        let older = RestoreOptions { force, resume: options.resume, dry_run };
+        let RestoreReport { revision, epoch, paused, undone, warnings } =
+            operator.restore(older, open).await?;
+        let undone = undone.into_iter();
+        let undone = undone.map(|(kind, it)| (kind, Undone { count: it.count, names: it.names }));
+        let outcome = Outcome { epoch, paused, undone: undone.collect(), ..Outcome::default() };
+        return Ok(Restored { revision, outcome, warnings });
+    }
+    let part = |part| v1::BackupUpload { part: Some(part) };
+    let response = client.call(Route::Leader, Replay::Once, |channel| {
+        let start = v1::BackupUploadStart { force, dry_run, query: options.to_query() };
+        let (start, client) = (part(backup_upload::Part::Start(start)), &client);
+        let data = move |data| part(backup_upload::Part::Data(data));
+        let upload = open().map(|file| Upload::start(start, data, file));
+        async move {
+            let (upload, parts) = upload.map_err(reopen_failed)?;
+            let mut service = BackupClient::new(channel);
+            upload.watch(operator, service.upload(client.request(parts))).await
+        }
+    });
+    let v1::LogicalResponse { revision, data, warnings, .. } = response.await?;
+    let outcome = serde_json::from_slice(&data).ok().as_ref().and_then(Outcome::parse);
+    let outcome = outcome.ok_or_else(|| Error::Answer { message: UNEXPECTED.into() })?;
+    Ok(Restored { revision, outcome, warnings })
 }

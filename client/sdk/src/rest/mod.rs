@@ -16,6 +16,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use conclave_proto::ErrorCode;
+use conclave_proto::v1::backup_server::{self, BackupServer};
 use conclave_proto::v1::kv_server::{self, KvServer};
 use conclave_proto::v1::logical_server::LogicalServer;
 use conclave_proto::v1::operator_server::{self, OperatorServer};
@@ -81,6 +82,7 @@ impl Rest {
             Some(kv_server::SERVICE_NAME) => {
                 KvServer::new(self).max_decoding_message_size(any).call(request)
             }
+            Some(backup_server::SERVICE_NAME) => BackupServer::new(self).call(request),
             Some(operator_server::SERVICE_NAME) => OperatorServer::new(self).call(request),
             Some(recovery_server::SERVICE_NAME) => RecoveryServer::new(self).call(request),
             Some(session_server::SERVICE_NAME) => SessionServer::new(self).call(request),

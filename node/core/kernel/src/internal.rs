@@ -4,7 +4,7 @@ pub use conclave_audit_devices::internal as audit_anchors;
 pub use conclave_records::internal::ancestry::{self, Ancestry};
 pub use conclave_records::internal::clock;
 pub use conclave_records::internal::namespace_rekey_response;
-pub use conclave_records::internal::safeguards;
+pub use conclave_records::internal::{lineage, safeguards};
 
 pub use crate::endpoint::typed::{Data, data_of, typed};
 pub use crate::engine_host::trial::admit_new_key;

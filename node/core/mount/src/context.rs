@@ -174,6 +174,14 @@ pub trait Host: Storage {
         Ok(0)
     }
 
+    /// See [`Context::has_lost_history`]. It is called only after the first epoch.
+    ///
+    /// # Errors
+    /// As a read.
+    fn has_lost_history(&self) -> Result<bool, EngineError> {
+        Ok(true)
+    }
+
     /// See [`Context::refuse_in_trial`].
     ///
     /// # Errors
@@ -509,6 +517,15 @@ impl<'a> Context<'a> {
     /// As a read.
     pub fn epoch_began_ms(&mut self) -> Result<u64, EngineError> {
         self.backend.host().epoch_began_ms()
+    }
+
+    /// Whether clients may hold something from a history that the cluster has left, such as a
+    /// ciphertext of an unknown key. It is false after a restore that has merged all that it replaced.
+    ///
+    /// # Errors
+    /// As a read.
+    pub fn has_lost_history(&mut self) -> Result<bool, EngineError> {
+        Ok(self.storage().epoch() > 1 && self.backend.host().has_lost_history()?)
     }
 
     /// Fails on a cluster that was restored from another cluster's backup and is still paused. Call

@@ -22,6 +22,7 @@ pub mod notifications;
 pub mod people;
 pub mod projects;
 pub mod safeguards;
+pub mod restore;
 pub mod status;
 pub mod sync;
 pub mod trash;

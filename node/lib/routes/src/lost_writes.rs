@@ -1,4 +1,4 @@
-//! The report of the writes that a forced promotion lost, and the lost values that can be restored.
+//! The report of the writes that a restore or a forced promotion lost, and the lost values that can be restored.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -37,6 +37,8 @@ pub struct Report {
     pub next: Option<String>,
     /// The number of findings on all pages that need an operator or an unfinished repair.
     pub open: u64,
+    /// The number of lost rows that await their repair.
+    pub queued: u64,
     pub reports: Vec<NodeReport>,
     /// The number of findings on all pages.
     pub total: u64,
@@ -51,7 +53,7 @@ pub struct Finding {
     /// The shell command that an operator should run, if there is one.
     pub command: String,
     pub consequence: String,
-    /// The epoch of the promotion.
+    /// The epoch that the restore or promotion began.
     pub epoch: u64,
     /// The last error of an unfinished repair.
     pub error: String,
@@ -108,6 +110,9 @@ pub struct NodeReport {
     pub node: String,
     /// The number of its changes that [`Report::writes`] leaves out.
     pub omitted: u64,
+    /// After a restore, the node's file with the replaced state. Acknowledging the report deletes it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub replaced_state: Option<String>,
     /// What could not be compared.
     pub warnings: Vec<String>,
 }
@@ -147,6 +152,35 @@ pub const ACKNOWLEDGE: Route<AcknowledgeRequest, ()> =
 pub struct AcknowledgeRequest {
     /// Acknowledge the report although it is incomplete.
     pub force: Option<bool>,
+}
+
+/// Repeats removals of access that a restore has undone. The leader applies them in the background.
+pub const REPEAT: Route<RepeatRequest, Repeated> =
+    Route::new(Method::Post, "sys/storage/raft/region/lost-writes/repeat");
+
+/// The kind of a [`Finding`] that [`REPEAT`] resolves.
+pub const UNDONE_REMOVAL: &str = "undone-removal";
+
+/// Selects among the undone removals by the namespace and object of their findings. A path also
+/// selects everything below it.
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct RepeatRequest {
+    /// Repeat only the removals at or below these paths. The default is all.
+    pub paths: Option<Vec<String>>,
+    /// Do not repeat the removals at or below these paths.
+    pub except: Option<Vec<String>>,
+    /// The `next` of the previous response.
+    pub after: Option<String>,
+}
+
+/// The response of [`REPEAT`].
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Repeated {
+    /// The number of removals that this request has queued.
+    pub queued: u64,
+    /// The `after` of the next request, if one is needed.
+    pub next: Option<String>,
 }
 
 /// Lists the lost values of a namespace, by path.

@@ -57,6 +57,9 @@ pub struct Health {
     /// The names of the node's problems.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub causes: Option<Vec<String>>,
+    /// The cluster's feature level. A sealed or older node lacks it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub feature_level: Option<u32>,
     /// An upper bound of the age of the node's state, if it knows one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub state_age_ms: Option<u64>,

@@ -184,7 +184,7 @@ causes! {
     NO_CHILD_PROCESSES, "no_child_processes", WARNING,
         "this node cannot run child processes, which database drivers and plugins need";
     LOST_WRITES, "lost_writes", WARNING,
-        "a forced promotion lost writes; review and acknowledge `conclave operator region lost-writes`";
+        "a restore or a forced promotion lost writes; review and acknowledge `conclave operator region lost-writes`";
     NOT_FENCED, "not_fenced", WARNING,
         "members that a promotion lost are not yet fenced, and may still serve clients; see \
          `conclave operator region status`";

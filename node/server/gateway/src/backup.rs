@@ -5,11 +5,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use conclave_ports::{Elapsed, Ports};
+use conclave_routes::restore::Options;
 use futures::StreamExt;
 use futures::stream;
 
 use crate::SnapshotBytes;
 use crate::admission::Permit;
+use crate::error::ApiError;
+use crate::head::Query;
 
 /// The limits on an uploaded backup.
 #[derive(Debug, Clone, Copy)]
@@ -60,9 +63,9 @@ pub(crate) fn too_large(bytes_max: u64) -> io::Error {
     io::Error::new(io::ErrorKind::FileTooLarge, text)
 }
 
-/// The query of the core request for a restore.
-pub(crate) fn restore_query(resume: bool) -> crate::head::Query {
-    resume.then(|| ("resume".to_owned(), "true".to_owned())).into_iter().collect()
+/// Checks a client's options for a restore, and returns them as the query of the core request.
+pub(crate) fn restore_query(query: &Query) -> Result<Query, ApiError> {
+    Ok(Options::from_query(query).map_err(ApiError::invalid)?.to_query())
 }
 
 /// A preview has its own path, because an older node would ignore a parameter and restore.

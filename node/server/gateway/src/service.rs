@@ -344,6 +344,11 @@ pub trait Service: Send + Sync + 'static {
         unsupported()
     }
 
+    /// The cluster's feature level, if this node can read it. Must not block.
+    fn cluster_feature_level(&self) -> Option<u32> {
+        None
+    }
+
     /// The pause state that this node has applied. Must not block.
     fn pause(&self) -> Pause {
         Pause::default()

@@ -54,6 +54,7 @@ pub(crate) fn health_json(
         ready: Some(readiness.ready),
         writes_refused: Some(readiness.writes_refused),
         causes: Some(readiness.causes.clone()),
+        feature_level: dispatcher.service.cluster_feature_level(),
         state_age_ms: readiness.state_age_ms,
         reason: status.reason.clone(),
         pause: pause_fields(dispatcher.service.pause()),

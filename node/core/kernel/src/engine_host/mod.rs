@@ -382,6 +382,10 @@ impl Host for MountHost<'_> {
         self.tx.view().epoch_began_ms().map_err(crate::errors::from_ledger)
     }
 
+    fn has_lost_history(&self) -> Result<bool, Error> {
+        conclave_records::internal::lineage::Lineage::has_lost_history(&**self.tx.view())
+    }
+
     fn refuse_in_trial(&self) -> Result<(), Error> {
         Pause::at(self.tx)?.refuse_in_trial()
     }

@@ -62,6 +62,8 @@ pub enum Remedy {
         /// Another path, if its own is in use.
         to: Option<String>,
     },
+    /// Repeats a removal of access that a restore has undone. The path starts at the root namespace.
+    RepeatRemoval(String),
     /// Turns the data that a returned node has set aside into a backup.
     ExportOldData,
     /// Creates an administrator with the recovery or unseal shares.
@@ -190,6 +192,7 @@ impl Remedy {
             Self::MergeLost(path, which) => {
                 format!("{LOST_WRITES} restore -merge {}{}", which.flag(), argument(path))
             }
+            Self::RepeatRemoval(path) => format!("{LOST_WRITES} repeat {}", quoted(path)),
             Self::ExportOldData => {
                 return "conclaved export-backup DATA/set-aside-N old.snap".into();
             }

@@ -2,6 +2,7 @@
 
 pub mod ancestry;
 pub mod clock;
+pub mod lineage;
 pub mod safeguards;
 
 /// The row with the response of a namespace's last rekey, until its shares are first used.

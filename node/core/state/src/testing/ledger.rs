@@ -161,6 +161,18 @@ impl MemoryLedger {
         }
     }
 
+    /// Starts a new epoch with the rows of `source` and these further ones, like a restore.
+    pub fn restore_from(&self, source: &Self, added: impl IntoIterator<Item = (Key, Bytes)>) {
+        let source = source.state.lock().unwrap().clone();
+        let mut guard = self.state.lock().unwrap();
+        let state = Arc::make_mut(&mut guard);
+        (state.rows, state.directories) = (source.rows.clone(), source.directories.clone());
+        state.stamped_ms = state.stamped_ms.max(self.now_ms.load(Ordering::Relaxed));
+        added.into_iter().for_each(|(key, value)| state.write(key, Some(value)));
+        drop(guard);
+        self.restore();
+    }
+
     /// Starts a new epoch with the same rows, like the restore of a current backup.
     pub fn restore(&self) {
         let mut state = self.state.lock().unwrap();

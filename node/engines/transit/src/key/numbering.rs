@@ -3,6 +3,8 @@
 //! A restore, quorum recovery or forced promotion starts an epoch, and may leave versions behind in
 //! a *lost history*. So a key's first version in each later epoch follows a *gap* of numbers. Its
 //! length is random, because two successors of one state can share their epoch and their time.
+//!
+//! A restore in place adopts the versions of the state that it replaces, and so needs no gap.
 
 use conclave_mount::{Context, EngineError};
 
@@ -16,10 +18,10 @@ pub(crate) const FEATURE_LEVEL: u32 = 6;
 pub(super) const LOST: &str =
     "made in a lost history, which a restore, quorum recovery or forced promotion discarded";
 
-/// The current epoch; `None` in the first one, or while a member cannot read gaps.
+/// The current epoch; `None` if no history was lost, or while a member cannot read gaps.
 pub(crate) fn epoch(cx: &mut Context<'_>) -> Result<Option<Epoch>, EngineError> {
     let number = cx.storage().epoch();
-    if number <= 1 || cx.require_feature_level(FEATURE_LEVEL, "a gap in key versions").is_err() {
+    if !cx.has_lost_history()? || cx.require_feature_level(FEATURE_LEVEL, "a gap in key versions").is_err() {
         return Ok(None);
     }
     Ok(Some(Epoch { number, began_ms: cx.epoch_began_ms()? }))

@@ -65,7 +65,7 @@ impl Keyring {
             })?;
             entry.insert(page.ok_or_else(missing_page)?);
         }
-        Ok(Some(Self { key, pages, twins, has_lost_history: cx.storage().epoch() > 1 }))
+        Ok(Some(Self { key, pages, twins, has_lost_history: cx.has_lost_history()? }))
     }
 
     pub(crate) fn kind(&self) -> Kind {

@@ -16,6 +16,7 @@ use std::sync::{Arc, OnceLock};
 
 use conclave_ports::Ports;
 use conclave_proto::ErrorCode;
+use conclave_proto::v1::backup_server::{self, BackupServer};
 use conclave_proto::v1::kv_server::{self, KvServer};
 use conclave_proto::v1::logical_server::{self, LogicalServer};
 use conclave_proto::v1::operator_server::{self, OperatorServer};
@@ -42,6 +43,7 @@ use crate::telemetry::{Labels, Telemetry};
 
 /// Serves gRPC requests.
 pub(crate) struct GrpcApi {
+    backup: BackupServer<Handlers>,
     kv: KvServer<Handlers>,
     logical: LogicalServer<Handlers>,
     operator: OperatorServer<Handlers>,
@@ -78,6 +80,7 @@ impl GrpcApi {
         let handlers = Handlers { dispatcher };
         let limit = BACKUP_PART_BYTES_MAX;
         Self {
+            backup: BackupServer::new(handlers.clone()).max_decoding_message_size(limit),
             kv: KvServer::new(handlers.clone()).max_decoding_message_size(limit),
             logical: LogicalServer::new(handlers.clone()).max_decoding_message_size(limit),
             operator: OperatorServer::new(handlers.clone()).max_decoding_message_size(limit),
@@ -152,6 +155,7 @@ impl GrpcApi {
         let (permit, quota_status) = (Arc::new(permit), Arc::clone(quota_status));
         request.extensions_mut().insert(CallState { peer, permit, quota_status });
         let future = match request.uri().path().split('/').nth(1) {
+            Some(backup_server::SERVICE_NAME) => self.backup.clone().call(request),
             Some(kv_server::SERVICE_NAME) => self.kv.clone().call(request),
             Some(operator_server::SERVICE_NAME) => self.operator.clone().call(request),
             Some(recovery_server::SERVICE_NAME) => self.recovery.clone().call(request),
@@ -212,7 +216,7 @@ fn call_labels(path: &str) -> (&'static str, &'static str) {
         .unwrap_or(("other", "other"))
 }
 
-const CALLS: [(&str, &str); 24] = [
+const CALLS: [(&str, &str); 25] = [
     ("Call", "Logical"),
     ("Put", "Kv"),
     ("Get", "Kv"),
@@ -237,11 +241,12 @@ const CALLS: [(&str, &str); 24] = [
     ("RestoreSnapshot", "Operator"),
     ("Restore", "Recovery"),
     ("PauseStatus", "Recovery"),
+    ("Upload", "Backup"),
 ];
 
 /// The client-streaming calls.
-const RESTORES: [&str; 2] =
-    ["/conclave.v1.Operator/RestoreSnapshot", "/conclave.v1.Recovery/Restore"];
+const RESTORES: [&str; 3] =
+    ["/conclave.v1.Operator/RestoreSnapshot", "/conclave.v1.Recovery/Restore", "/conclave.v1.Backup/Upload"];
 
 /// The default limit on an error's data. Clients accept 16 KiB of headers in total, and base64 adds
 /// a third.

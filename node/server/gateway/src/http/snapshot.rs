@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use conclave_proto::ErrorCode;
+use conclave_routes::restore::Outcome;
 use futures::StreamExt;
 use http::header::{CONTENT_DISPOSITION, CONTENT_TYPE, HeaderMap, HeaderValue};
 use http::{Request, Response, StatusCode};
@@ -92,7 +93,8 @@ impl HttpApi {
         Ok(response)
     }
 
-    /// Vault's clients expect 204, so a header reports whether the restore paused the cluster.
+    /// Vault's clients expect 204, so headers report whether the restore paused the cluster, and
+    /// where the replaced state is.
     async fn restore(
         &self,
         mut call: core::Request,
@@ -105,7 +107,7 @@ impl HttpApi {
             return Err(ApiError::invalid(format!("for a dry run, send the backup to {PREVIEW}")));
         }
         let force = force || (is_preview && flag(query, "force")?);
-        call.query = restore_query(flag(query, "resume")?);
+        call.query = restore_query(query)?;
         let permit = self.admission.admit()?;
         let is_sdk = super::sdk::is_client(request.headers());
         let body = request.into_body();
@@ -119,10 +121,14 @@ impl HttpApi {
             return Ok(enveloped("", &reply, Shape::Enveloped).map(full_body));
         }
         let data = serde_json::from_slice(reply.data.as_deref().unwrap_or_default());
-        let is_paused = data.is_ok_and(|data: serde_json::Value| data["paused"] == true);
+        let Outcome { paused, replaced_state, .. } = data.unwrap_or_default();
         let mut response = enveloped("", &core::Response { data: None, ..reply }, Shape::Enveloped);
         *response.status_mut() = StatusCode::NO_CONTENT;
-        if is_paused {
+        let kept = replaced_state.map(|it| format!("{}:{}", it.node, it.path));
+        if let Some(Ok(kept)) = kept.map(HeaderValue::try_from) {
+            response.headers_mut().insert("x-conclave-replaced-state", kept);
+        }
+        if paused {
             response.headers_mut().insert("x-conclave-paused", HeaderValue::from_static("true"));
         }
         Ok(response.map(|_| full_body(Bytes::new())))

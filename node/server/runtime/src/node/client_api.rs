@@ -212,6 +212,10 @@ impl Service for Node {
         Box::pin(self.backups.preview(request, force, backup))
     }
 
+    fn cluster_feature_level(&self) -> Option<u32> {
+        Some(self.membership.feature_level()).filter(|level| *level > 0)
+    }
+
     fn pause(&self) -> Pause {
         self.base.pause().unwrap_or_default()
     }

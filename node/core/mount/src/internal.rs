@@ -19,5 +19,8 @@ pub mod three_way {
 /// what the old password has obtained.
 pub const CHANGED_PASSWORD: &str = "password";
 
+/// The kind of the finding about a restriction that a repair has applied.
+pub const RESTRICTION: &str = "restriction";
+
 /// Like [`CHANGED_PASSWORD`], for a role ID or the secret IDs of a role.
 pub const REPLACED_CREDENTIAL: &str = "replaced-credential";

@@ -91,8 +91,13 @@ fn secret_id(cx: &mut Context<'_>, lost: &mut LostRow<'_>, row: &str) -> Result<
             return Ok(());
         }
         own.remove(cx.storage(), storage_id, accessor)?;
+        // The old cluster may have deleted the role too.
+        let name = match role_name(lost.old.rows(), storage_id)? {
+            None => role_name(cx.storage(), storage_id)?,
+            name => name,
+        };
         if own.is_valid(cx.storage().epoch(), cx.request.now_ms)
-            && let Some(name) = role_name(lost.old.rows(), storage_id)?
+            && let Some(name) = name
         {
             let object = format!("role/{name}/secret-id-accessor/{accessor}");
             lost.report(Finding::access_removed(

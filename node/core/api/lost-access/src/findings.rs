@@ -1,5 +1,6 @@
 //! The findings about access.
 
+use conclave_mount::internal::RESTRICTION;
 use conclave_mount::repair::{ACCESS, Finding, Remedy, Severity, Status};
 
 pub(crate) fn repaired(object: &str, consequence: impl Into<String>) -> Finding {
@@ -10,7 +11,7 @@ pub(crate) fn repaired(object: &str, consequence: impl Into<String>) -> Finding 
 /// it does not replace the finding of an earlier edit that still needs an operator. A partial
 /// repair reports both, because only repairs are audited.
 pub(crate) fn restricted(object: &str, consequence: impl Into<String>) -> Finding {
-    Finding::new(Severity::Critical, Status::Repaired, "restriction", object, consequence)
+    Finding::new(Severity::Critical, Status::Repaired, RESTRICTION, object, consequence)
 }
 
 /// Builds the critical finding for a change that may have removed access, and that the repair could

@@ -1,4 +1,4 @@
-//! Applies the revocations and removals of access that a forced promotion lost.
+//! Applies the revocations and removals of access that a forced promotion or a restore has undone.
 //!
 //! One rule covers every object: compare the old cluster's version with that of the fork, and apply
 //! the part of the difference that provably only removes access. A part that may restrict but is not
@@ -31,11 +31,12 @@ mod requests;
 mod trashed;
 
 use conclave_lost_writes::Area;
+use conclave_lost_writes::internal::removing_access;
 
 /// Returns the repair hooks that apply lost revocations and removals of access, in the order in
 /// which they run.
 pub fn repairs() -> Vec<Area> {
-    vec![
+    let mut areas = removing_access([
         Area::asynchronous("tokens", |cx, lost| Box::pin(tokens::repair(cx, lost))),
         Area::new("token-tidy", tokens::repair_prefixes),
         Area::new("restored-namespaces", tokens::repair_namespace),
@@ -51,7 +52,9 @@ pub fn repairs() -> Vec<Area> {
         Area::asynchronous("namespace-shards", |cx, lost| Box::pin(tables::namespaces(cx, lost))),
         Area::asynchronous("namespaces", |cx, lost| Box::pin(tables::namespaces(cx, lost))),
         Area::new("namespace-secrets", tables::sealed_namespace),
-        Area::new("sync", syncs::repair),
         Area::last(|cx, lost| Box::pin(way_in::check(cx, lost))),
-    ]
+    ]);
+    // What has stopped a secret from leaving the cluster outlives a restore too.
+    areas.push(Area::new("sync", syncs::repair));
+    areas
 }

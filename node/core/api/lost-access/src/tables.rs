@@ -9,6 +9,7 @@ use conclave_kernel::namespaces::NamespaceRecord;
 use conclave_kernel::tokens::auth_mount;
 use conclave_kernel::{Error, ErrorCode, Operation, rows, trash};
 use conclave_lost_writes::AreaContext;
+use conclave_lost_writes::internal::may_remove;
 use conclave_mount::repair::{Finding, LostRow, Remedy};
 use prost::Message;
 use serde_json::Value;
@@ -46,6 +47,10 @@ pub(crate) async fn mounts(cx: &mut AreaContext<'_>, lost: &mut LostRow<'_>) -> 
         let Some(mount) = table.by_id(&known.id) else { continue };
         let path = &mount_path(mount);
         let theirs = old.all.iter().find(|it| it.id == known.id);
+        let login = format!("{}login", mount.path);
+        if !may_remove(cx, if theirs.is_none() { path } else { &login }) {
+            continue;
+        }
         if theirs.is_none() {
             let is_safe = !has_restricting_group(cx, mount).await?;
             if is_safe && discard(cx, path).await? {
@@ -67,9 +72,8 @@ pub(crate) async fn mounts(cx: &mut AreaContext<'_>, lost: &mut LostRow<'_>) -> 
                 all.retain(|it| it.id != new.id);
                 all.push(new);
             })?;
-            let object = format!("{}login", mount.path);
             lost.report(findings::repaired(
-                &object,
+                &login,
                 "The old cluster revoked all its tokens, so they are revoked here too.",
             ));
             lost.again();
@@ -127,7 +131,7 @@ pub(crate) async fn namespaces(
             continue;
         };
         if let Some(theirs) = theirs {
-            if own.is_locked() {
+            if own.is_locked() || !may_remove(cx, &namespace_path(own)) {
                 continue;
             }
             table.change(cx.tx, &own.id, |it| it.lock.clone_from(&theirs.lock))?;
@@ -137,6 +141,9 @@ pub(crate) async fn namespaces(
         } else {
             // A namespace can be deleted only after its children.
             let leaf = table.below(&own.path).max_by_key(|it| it.path.len()).unwrap_or(own);
+            if !may_remove(cx, &namespace_path(own)) || !may_remove(cx, &namespace_path(leaf)) {
+                continue;
+            }
             if !discard_namespace(cx, leaf).await? {
                 lost.report(findings::not_deleted(&namespace_path(own), NO_TRASH));
                 continue;

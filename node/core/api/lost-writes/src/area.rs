@@ -4,10 +4,12 @@ use conclave_barrier::ledger::BoxFuture;
 use conclave_barrier::{MountId, NamespaceId, Path, Transaction};
 use conclave_kernel::mounts::{MountRecord, MountTable};
 use conclave_kernel::pipeline::Pipeline;
+use conclave_kernel::transaction::aside;
 use conclave_kernel::{Error, Kernel};
-use conclave_mount::repair::LostRow;
+use conclave_mount::repair::{Finding, LostRow};
 
 use crate::layout::Part;
+use crate::offers;
 use crate::old_rows::OldRows;
 
 /// A hook, and the lost rows that it gets. Every matching area runs, in order.
@@ -15,6 +17,33 @@ use crate::old_rows::OldRows;
 pub struct Area {
     pub(crate) scope: Scope<'static>,
     hook: Hook,
+    /// Whether the hook repeats removals of access, which a restore only offers.
+    removes_access: bool,
+}
+
+/// Marks hooks as ones that repeat removals of access. A restore only offers those.
+pub fn removing_access(areas: impl IntoIterator<Item = Area>) -> Vec<Area> {
+    areas.into_iter().map(|area| Area { removes_access: true, ..area }).collect()
+}
+
+/// Whether a hook may repeat the removal of `object`. Only a hook whose row holds many objects, such
+/// as a mount table, needs to ask: an operator may have chosen some of them.
+pub fn may_remove(cx: &AreaContext<'_>, object: &str) -> bool {
+    match cx.pass {
+        Pass::Remove(chosen) => chosen.iter().any(|it| it == object),
+        Pass::All | Pass::Keep => true,
+    }
+}
+
+/// Which of a row's hooks take effect.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Pass<'a> {
+    /// After a promotion.
+    All,
+    /// In a restore: those that remove no access. The others yield offers.
+    Keep,
+    /// After an operator has accepted the offers for these objects: those that remove access.
+    Remove(&'a [String]),
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -39,35 +68,35 @@ impl Area {
     /// Registers a hook for the core's rows at and below a path, such as `policies`. The rows of
     /// secrets sync are below `sync`.
     pub fn new(path: &'static str, hook: BlockingHook) -> Self {
-        Self { scope: Scope::Core(path), hook: Hook::Blocking(hook) }
+        Self { scope: Scope::Core(path), hook: Hook::Blocking(hook), removes_access: false }
     }
 
     /// Like [`Self::new`], for an asynchronous hook.
     pub fn asynchronous(path: &'static str, hook: AsyncHook) -> Self {
-        Self { scope: Scope::Core(path), hook: Hook::Asynchronous(hook) }
+        Self { scope: Scope::Core(path), hook: Hook::Asynchronous(hook), removes_access: false }
     }
 
     /// Registers a hook for the rows of every mount that this cluster has, even in the trash. It
     /// runs before the mount's engine gets the row.
     pub fn mounted(hook: AsyncHook) -> Self {
-        Self { scope: Scope::Mounted, hook: Hook::Asynchronous(hook) }
+        Self { scope: Scope::Mounted, hook: Hook::Asynchronous(hook), removes_access: false }
     }
 
     /// Registers a hook for the rows whose mount or namespace this cluster lacks. No other kind of
     /// hook gets them.
     pub fn unmounted(hook: AsyncHook) -> Self {
-        Self { scope: Scope::Unmounted, hook: Hook::Asynchronous(hook) }
+        Self { scope: Scope::Unmounted, hook: Hook::Asynchronous(hook), removes_access: false }
     }
 
     /// Registers a hook for the rows that no other hook has claimed.
     pub fn fallback(hook: AsyncHook) -> Self {
-        Self { scope: Scope::Fallback, hook: Hook::Asynchronous(hook) }
+        Self { scope: Scope::Fallback, hook: Hook::Asynchronous(hook), removes_access: false }
     }
 
     /// Registers a hook that runs once after all rows of an upload, in the root namespace and with
     /// an empty row.
     pub fn last(hook: AsyncHook) -> Self {
-        Self { scope: Scope::Last, hook: Hook::Asynchronous(hook) }
+        Self { scope: Scope::Last, hook: Hook::Asynchronous(hook), removes_access: false }
     }
 
     /// Calls the hooks that match `scope`.
@@ -79,14 +108,76 @@ impl Area {
     ) -> Result<(), Error> {
         let namespace = cx.tx.namespace();
         for area in areas {
-            match area.hook {
-                _ if !area.matches(scope) => continue,
-                Hook::Blocking(hook) => hook(cx, lost)?,
-                Hook::Asynchronous(hook) => hook(cx, lost).await?,
+            if area.matches(scope) {
+                area.apply(cx, lost).await?;
+                cx.kernel.enter(cx.tx, namespace)?;
             }
-            cx.kernel.enter(cx.tx, namespace)?;
         }
         Ok(())
+    }
+
+    /// Wraps the call of a mount's engine. An auth method's hook may remove access.
+    pub(crate) fn of_engine(mount: &MountRecord, hook: BlockingHook) -> Self {
+        Self { scope: Scope::Mounted, hook: Hook::Blocking(hook), removes_access: mount.is_auth() }
+    }
+
+    /// Calls the hook if it belongs to the pass.
+    pub(crate) async fn apply(
+        &self,
+        cx: &mut AreaContext<'_>,
+        lost: &mut LostRow<'_>,
+    ) -> Result<(), Error> {
+        let is_due = match cx.pass {
+            Pass::All => true,
+            Pass::Keep => !self.removes_access || !self.offer(cx, lost).await?,
+            Pass::Remove(_) => self.removes_access,
+        };
+        if is_due { self.call(cx, lost).await } else { Ok(()) }
+    }
+
+    /// Runs the hook in a transaction that is never committed. If it would remove access, its
+    /// findings become offers. Returns whether the hook must therefore not run.
+    async fn offer(&self, cx: &mut AreaContext<'_>, lost: &mut LostRow<'_>) -> Result<bool, Error> {
+        let (tx, is_claimed) = (&mut aside(&cx.kernel.barrier, cx.tx), lost.is_claimed());
+        let mut trial = AreaContext { tx, offered: Vec::new(), ..*cx };
+        let (mut found, mut cursor) = (Vec::<Finding>::new(), String::new());
+        let claims = loop {
+            let mut row = LostRow::new(lost.path, &mut *lost.old);
+            (row.value, row.base) = (lost.value.clone(), lost.base.clone());
+            (row.revision, row.fate, row.fork) = (lost.revision, lost.fate, lost.fork);
+            row.cursor.clone_from(&cursor);
+            if is_claimed {
+                row.ignore();
+            }
+            self.call(&mut trial, &mut row).await?;
+            let new = Vec::from_iter(row.findings().iter().filter(|it| !found.contains(it)));
+            // A scan does not see the trial's writes, so a hook could request calls for ever.
+            let is_stuck = new.is_empty() && row.cursor == cursor;
+            found.extend(new.into_iter().cloned());
+            if !row.is_unfinished() || is_stuck {
+                break row.is_claimed();
+            }
+            cursor.clone_from(&row.cursor);
+        };
+        found.retain(offers::is_removal);
+        // A deletion that has no finding is of something that has expired, which the sweeps erase.
+        if trial.tx.is_empty() || found.is_empty() && lost.value.is_some() {
+            return Ok(false);
+        }
+        cx.offered.extend(found);
+        if claims {
+            lost.ignore();
+        } else {
+            lost.decline();
+        }
+        Ok(true)
+    }
+
+    async fn call(&self, cx: &mut AreaContext<'_>, lost: &mut LostRow<'_>) -> Result<(), Error> {
+        match self.hook {
+            Hook::Blocking(hook) => hook(cx, lost),
+            Hook::Asynchronous(hook) => hook(cx, lost).await,
+        }
     }
 
     fn matches(&self, scope: Scope<'_>) -> bool {
@@ -119,6 +210,9 @@ pub struct AreaContext<'a> {
     pub old_mount_record: Option<&'a MountRecord>,
     pub(crate) branch: &'a str,
     pub(crate) shared: u64,
+    pub(crate) pass: Pass<'a>,
+    /// The findings of the removals that [`Pass::Keep`] has not applied.
+    pub(crate) offered: Vec<Finding>,
 }
 
 impl AreaContext<'_> {

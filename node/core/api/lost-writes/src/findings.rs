@@ -5,6 +5,7 @@ use conclave_kernel::errors::from_barrier;
 use conclave_kernel::mounts::MountRecord;
 use conclave_kernel::transaction::{aside, has_children, update};
 use conclave_kernel::{Error, Kernel, rows};
+use conclave_mount::internal::{CHANGED_PASSWORD, REPLACED_CREDENTIAL};
 use conclave_mount::repair::{Finding, Remedy, Severity, Status};
 use conclave_routes::lost_writes as api;
 use prost::Message;
@@ -98,7 +99,7 @@ pub(crate) struct StoredFinding {
     #[prost(string, tag = "1")]
     pub(crate) id: String,
     #[prost(uint64, tag = "2")]
-    epoch: u64,
+    pub(crate) epoch: u64,
     #[prost(bytes = "vec", tag = "3")]
     pub(crate) namespace_id: Vec<u8>,
     #[prost(string, tag = "4")]
@@ -181,6 +182,50 @@ impl StoredFinding {
     /// Converts a finding about the whole cluster. The report lists it before all others.
     pub(crate) fn leading(finding: &Finding, epoch: u64) -> Self {
         Self { is_leading: true, ..Self::new(finding, epoch, (NamespaceId::ROOT, ""), None) }
+    }
+
+    /// Adapts the stored form of `finding` to a restore, whose replaced state needs no export.
+    pub(crate) fn of_restore(self, finding: &Finding) -> Self {
+        if finding.remedy != Some(Remedy::ExportOldData) {
+            return self;
+        }
+        let consequence = format!("{} {IN_REPLACED_STATE}", self.consequence);
+        Self { consequence, command: String::new(), remedy: String::new(), ..self }
+    }
+
+    /// Converts the finding of a removal of access that was only tried to the offer to repeat it.
+    pub(crate) fn into_offer(self) -> Self {
+        let consequence = match &*self.kind {
+            CHANGED_PASSWORD | REPLACED_CREDENTIAL => {
+                "Its credential was replaced after the backup, and the earlier one works again."
+            }
+            _ => "It was deleted, revoked or restricted after the backup, and that is undone.",
+        };
+        let (kind, remedy) = (api::UNDONE_REMOVAL, Remedy::RepeatRemoval(self.full_path()));
+        Self {
+            id: hash(&[&self.namespace_id, kind.as_bytes(), self.object.as_bytes()]),
+            kind: kind.into(),
+            severity: Severity::Critical as u32,
+            status: Status::NeedsOperator as u32,
+            consequence: consequence.into(),
+            command: remedy.command(),
+            remedy: json!(remedy).to_string(),
+            job_mount: Vec::new(),
+            awaited: String::new(),
+            awaits_deletion: false,
+            ..self
+        }
+    }
+
+    /// Closes an offer that an operator has acknowledged without accepting it.
+    pub(crate) fn decline(self, tx: &mut Transaction) -> Result<(), Error> {
+        let consequence = format!("{} The report was acknowledged with it.", self.consequence);
+        Self { consequence, ..self.closed(RESOLVED) }.put(tx)
+    }
+
+    /// The object's path from the root namespace.
+    pub(crate) fn full_path(&self) -> String {
+        [&*self.namespace, &self.object].concat()
     }
 
     /// Adds a note that the finding's object is in a deleted mount or namespace, which must be
@@ -287,7 +332,8 @@ impl StoredFinding {
         if !self.command.starts_with("conclave ") {
             return self.command.clone();
         }
-        let namespace = if self.namespace.is_empty() { "root" } else { &self.namespace };
+        let is_root = self.namespace.is_empty() || self.kind == api::UNDONE_REMOVAL;
+        let namespace = if is_root { "root" } else { &self.namespace };
         format!("CONCLAVE_NAMESPACE={} {}", quoted(namespace), self.command)
     }
 
@@ -397,6 +443,7 @@ const STATUSES: [api::Status; 5] = [
     api::Status::Resolved,
 ];
 const SUSPENDED: &str = "it is in the trash; the repair continues within a minute of its restore";
+const IN_REPLACED_STATE: &str = "The old data is the backup file that the report names.";
 const RESTORED: u32 = 3;
 const RESOLVED: u32 = 4;
 /// The most unfinished repairs that one round checks.

@@ -14,20 +14,31 @@ use conclave_kernel::{Error, ErrorCode, Kernel, rows};
 use conclave_mount::Storage as _;
 use conclave_mount::repair::{Fate, Finding, LostRow, OldState as _, Severity, Status};
 
-use crate::area::{Area, AreaContext, Scope};
+use crate::area::{Area, AreaContext, Pass, Scope};
 use crate::findings::{self, StoredFinding};
 use crate::layout::{Branch, Header, Part, cluster, id_of, row_id};
 use crate::old_rows::OldRows;
-use crate::owners;
 use crate::phase::{BASE_BYTES_MAX, Phase, is_mergeable};
-use crate::remedy;
 use crate::trash::{self, Container};
+use crate::{offers, owners, remedy};
 
 /// Repairs some of the uploaded rows, and returns whether more are due. Runs on the leader.
 ///
 /// # Errors
 /// A write failed. A row whose owner fails becomes a finding instead, and is retried.
 pub async fn repair(pipeline: &Pipeline, areas: &[Area]) -> Result<bool, Error> {
+    if run_queue(pipeline, areas, true).await? || offers::close_released(&pipeline.kernel).await? {
+        return Ok(true);
+    }
+    findings::follow_jobs(&pipeline.kernel).await.map(|()| false)
+}
+
+/// Repairs the next batch of queued rows, and returns whether there was one.
+pub(crate) async fn run_queue(
+    pipeline: &Pipeline,
+    areas: &[Area],
+    is_audited: bool,
+) -> Result<bool, Error> {
     let kernel = &*pipeline.kernel;
     if transaction::has_children(&mut kernel.transaction(), &cluster(&["queue"]))? {
         let (mut tx, now_ms) = transaction::begin(&kernel.barrier).await?;
@@ -36,7 +47,7 @@ pub async fn repair(pipeline: &Pipeline, areas: &[Area]) -> Result<bool, Error> 
             for name in &names {
                 let branch = Branch::load(&mut tx, name)?.filter(|it| phase.is_ready(it.stage()));
                 let Some(branch) = branch else { continue };
-                let step = Step { kernel, pipeline, areas, name, branch, phase };
+                let step = Step { kernel, pipeline, areas, name, branch, phase, is_audited };
                 let due = step.due(&mut tx, now_ms)?;
                 if !due.is_empty() {
                     drop(tx);
@@ -46,7 +57,7 @@ pub async fn repair(pipeline: &Pipeline, areas: &[Area]) -> Result<bool, Error> 
             }
         }
     }
-    findings::follow_jobs(kernel).await.map(|()| false)
+    Ok(false)
 }
 
 /// One phase of one branch.
@@ -57,6 +68,8 @@ struct Step<'a> {
     name: &'a str,
     branch: Branch,
     phase: Phase,
+    /// False in the scratch cluster of a restore, whose repairs may never take effect.
+    is_audited: bool,
 }
 
 /// An entry of the queue.
@@ -79,6 +92,8 @@ struct Outcome {
     base: Option<Bytes>,
     /// Whether this cluster now has a row that the fork lacked.
     is_adopted: bool,
+    /// The removals that a restore leaves undone.
+    offered: Vec<StoredFinding>,
 }
 
 impl Step<'_> {
@@ -89,9 +104,8 @@ impl Step<'_> {
         loop {
             let (names, next) =
                 tx.scan_page(&directory, cursor.as_ref(), BATCH_ROWS).map_err(from_barrier)?;
-            for (namespace, row_id) in names.iter().filter_map(|name| name.split_once('-')) {
-                let namespace = NamespaceId(id_of(&hex::decode(namespace).unwrap_or_default())?);
-                let part = Part { branch: self.name.to_owned(), namespace };
+            for name in &names {
+                let (part, row_id) = Part::of_entry(self.name, name)?;
                 let entry = part.queued(self.phase as i32, row_id);
                 if rows::read::<u64>(tx, &entry)?.is_some_and(|retry_ms| retry_ms <= now_ms) {
                     due.push(Queued { entry, part, row_id: row_id.to_owned() });
@@ -154,7 +168,7 @@ impl Step<'_> {
         }
         for outcome in &outcomes {
             for finding in &outcome.findings {
-                if finding.is_repair() {
+                if finding.is_repair() && self.is_audited {
                     let namespace = NamespaceId(id_of(&finding.namespace_id)?);
                     log_repair(kernel, namespace, outcome.mount.as_ref(), &finding.object).await;
                 }
@@ -190,7 +204,7 @@ impl Step<'_> {
         now_ms: u64,
     ) -> Result<Outcome, Error> {
         let Some(header) = self.header(tx, queued)? else { return Ok(Outcome::default()) };
-        let (kernel, fork, namespace) = (self.kernel, self.branch.fork, queued.part.namespace);
+        let (kernel, namespace) = (self.kernel, queued.part.namespace);
         let (row, home) = (header.row()?, tx.namespace());
         let old_mount = rows::read::<MountRecord>(tx, &queued.part.mount(row.mount))?;
         let table = kernel.namespaces.peek(&kernel.barrier, tx)?;
@@ -202,13 +216,11 @@ impl Step<'_> {
         let mount = trashed.as_ref().unwrap_or(&enabled).by_id(&row.mount.0).cloned();
         let container = Container::of(kernel, tx, mount.as_deref())?;
 
-        let mut old = OldRows::open(kernel, tx, queued.part.clone(), row.mount, fork.revision)?;
-        let path = &header.path;
-        let (value, base, fate) =
-            (old.get(path)?.map(|it| it.value), old.base(path)?, old.fate(path)?);
-        let mut lost = LostRow::new(path, &mut old);
-        (lost.value, lost.base, lost.fate, lost.fork) = (value.clone(), base, fate, fork);
-        (lost.revision, lost.cursor) = (header.revision, header.cursor.clone());
+        let chosen = offers::chosen(tx, &queued.part, &queued.row_id)?;
+        let (pass, shared) = self.pass(tx, &chosen)?;
+        let mut old = OldRows::open(kernel, tx, queued.part.clone(), row.mount, shared)?;
+        let mut lost = self.lost_row(&header, &mut old)?;
+        let (value, fate) = (lost.value.clone(), lost.fate);
         // The fate must still hold at the commit.
         tx.revision_of(&row).map_err(from_barrier)?;
         let mut cx = AreaContext {
@@ -222,7 +234,9 @@ impl Step<'_> {
             trashed: trashed.as_deref(),
             old_mount_record: old_mount.as_ref(),
             branch: self.name,
-            shared: fork.revision,
+            shared,
+            pass,
+            offered: Vec::new(),
         };
         let generic = match self.phase {
             Phase::Last => {
@@ -230,14 +244,18 @@ impl Step<'_> {
             }
             _ => owners::offer(self.areas, &mut cx, &mut lost).await?,
         };
+        let offered = cx.offered;
 
-        let locate = |finding: &Finding| {
+        let store = |finding: &Finding| {
             let id = finding.namespace.map_or(own, NamespaceId);
             let path = table.by_id(id).map_or("", |namespace| &namespace.path);
-            StoredFinding::new(finding, self.branch.epoch, (id, path), mount.as_deref())
-                .inside(container.as_ref())
+            let stored = StoredFinding::new(finding, self.branch.epoch, (id, path), mount.as_deref());
+            if pass == Pass::All { stored } else { stored.of_restore(finding) }
         };
-        let is_kept = is_mergeable(&row, mount.as_ref().is_some_and(|mount| mount.is_auth()));
+        let locate = |finding: &Finding| store(finding).inside(container.as_ref());
+        // A restore has one upload, and its offers need the base from before it.
+        let is_kept = pass == Pass::All
+            && is_mergeable(&row, mount.as_ref().is_some_and(|mount| mount.is_auth()));
         let cursor = lost.is_unfinished().then(|| lost.cursor.clone());
         Ok(Outcome {
             home: Some(home),
@@ -245,11 +263,35 @@ impl Step<'_> {
                 && own == namespace
                 && tx.get(&row).map_err(from_barrier)?.is_some(),
             findings: lost.findings().iter().map(locate).collect(),
-            generic: generic.as_ref().map(locate),
+            generic: generic.as_ref().filter(|_| chosen.is_empty()).map(locate),
+            offered: offered.iter().map(|it| store(it).into_offer()).collect(),
             unfinished: cursor.map(|cursor| Header { cursor, ..header.clone() }),
             base: value.filter(|value| is_kept && value.len() <= BASE_BYTES_MAX),
             mount,
         })
+    }
+
+    /// Selects the hooks for a row whose offers for the objects `chosen` are accepted. Also returns
+    /// the revision up to which this cluster's rows count as unchanged.
+    fn pass<'p>(&self, tx: &Transaction, chosen: &'p [String]) -> Result<(Pass<'p>, u64), Error> {
+        Ok(match self.branch.replaced {
+            None => (Pass::All, self.branch.fork.revision),
+            Some(_) if chosen.is_empty() && self.phase != Phase::Last => {
+                (Pass::Keep, self.branch.fork.revision)
+            }
+            // Without the journal, no row counts as unchanged, and so none is removed.
+            Some(_) => (Pass::Remove(chosen), offers::restored_revision(tx)?.unwrap_or(0)),
+        })
+    }
+
+    fn lost_row<'r>(&self, header: &'r Header, old: &'r mut OldRows) -> Result<LostRow<'r>, Error> {
+        let path = &header.path;
+        let (value, base, fate) =
+            (old.get(path)?.map(|it| it.value), old.base(path)?, old.fate(path)?);
+        let mut lost = LostRow::new(path, old);
+        (lost.value, lost.base, lost.fate, lost.fork) = (value, base, fate, self.branch.fork);
+        (lost.revision, lost.cursor) = (header.revision, header.cursor.clone());
+        Ok(lost)
     }
 
     /// Marks the findings whose remedy can be checked by a read, so that
@@ -290,6 +332,9 @@ impl Step<'_> {
                 None => tx.delete(&base),
             }
             .map_err(from_barrier)?;
+        }
+        if self.branch.replaced.is_some() {
+            offers::record(tx, &queued.part, &queued.row_id, self.phase, &outcome.offered)?;
         }
         tx.delete(&queued.entry).map_err(from_barrier)
     }

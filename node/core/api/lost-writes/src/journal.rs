@@ -6,6 +6,8 @@
 //! Of a secrets engine's row, it has at most the settings that the engine declares, without secrets.
 //! A group member's row also gets a record if it was both created and deleted since the promotion.
 //!
+//! A restore opens the journal too, if it has left removals of access to be repeated.
+//!
 //! No write goes unrecorded. Records that do not fit into their commit's entry share one compact
 //! *overflow* row. A row whose past cannot be read is assumed to have existed at every fork, so that
 //! a lost revocation applies to it, and a [`gap`] makes the report incomplete.
@@ -20,12 +22,13 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
-use conclave_barrier::ledger::{LedgerError, LedgerView, ReadPoint};
+use conclave_barrier::ledger::{LedgerView, ReadPoint};
 use conclave_barrier::{Barrier, MountId, NamespaceKeys, Owner, Path, Transaction};
 use conclave_kernel::errors::{from_barrier, from_ledger};
 use conclave_kernel::feature_level::FEATURE_LEVEL_RECORD;
 use conclave_kernel::internal::clock;
 use conclave_kernel::mounts::{EngineRegistry, MountCache};
+use conclave_kernel::internal::lineage::Lineage;
 use conclave_kernel::operator::Operator;
 use conclave_kernel::transaction::aside;
 use conclave_kernel::{Error, Kernel, cluster_secrets, rows};
@@ -58,23 +61,32 @@ pub fn keep_journal(kernel: &Kernel) -> Result<(), Error> {
 /// an upload is unfinished.
 fn is_awaited(tx: &mut Transaction) -> Result<bool, Error> {
     let epoch = tx.view().epoch();
-    if epoch <= 1 || open_since(&**tx.view())?.is_none() {
+    if epoch <= 1 || unexpired(tx.view().recovery().map_err(from_ledger)?, &**tx.view()).is_none() {
         return Ok(false);
     }
     let mut is_awaited = Summary::load(tx)?.reported_epoch < epoch;
     for name in Branch::names(tx)? {
-        is_awaited |= Branch::is_active(tx, &name)?;
+        let is_promotion = Branch::load(tx, &name)?.is_some_and(|it| it.replaced.is_none());
+        is_awaited |= is_promotion && Branch::is_active(tx, &name)?;
     }
     Ok(is_awaited)
 }
 
-/// Returns the revision of the last promotion if the journal still records changes since then.
-/// Returns `None` if there was no promotion, or the journal has expired.
+/// Returns the revision of the last promotion or restore if the journal still records changes since
+/// then. Returns `None` if there was none, or the journal has expired.
 pub(crate) fn open_since(view: &dyn LedgerView) -> Result<Option<u64>, Error> {
-    Ok(unexpired(view.recovery().map_err(from_ledger)?, view))
+    Ok(unexpired(began(view)?, view))
 }
 
-fn unexpired(began: Option<ReadPoint>, view: &dyn LedgerView) -> Option<u64> {
+/// Returns the point at which the journal was last opened.
+fn began(view: &dyn LedgerView) -> Result<Option<ReadPoint>, Error> {
+    match view.recovery().map_err(from_ledger)? {
+        None => Lineage::offered_since(view),
+        promotion => Ok(promotion),
+    }
+}
+
+pub(crate) fn unexpired(began: Option<ReadPoint>, view: &dyn LedgerView) -> Option<u64> {
     // If the hold cannot be read, the journal stays.
     let now_ms = || clock::erasure_ms(view, view.stamped_ms()).unwrap_or(0);
     let is_open = |end_ms| view.stamped_ms() < end_ms || now_ms() < end_ms;
@@ -254,7 +266,7 @@ struct Gap {
     reason: String,
 }
 
-/// The recovery that began an epoch. Reading it from a view reads the store.
+/// The recovery or restore that began an epoch. Reading it from a view reads the store.
 #[derive(Default)]
 struct LastRecovery(Mutex<(u64, Option<ReadPoint>)>);
 
@@ -262,8 +274,8 @@ impl LastRecovery {
     fn get(
         &self,
         epoch: u64,
-        read: impl FnOnce() -> Result<Option<ReadPoint>, LedgerError>,
-    ) -> Result<Option<ReadPoint>, LedgerError> {
+        read: impl FnOnce() -> Result<Option<ReadPoint>, Error>,
+    ) -> Result<Option<ReadPoint>, Error> {
         if epoch <= 1 {
             return Ok(None);
         }
@@ -332,8 +344,8 @@ impl Journal {
     /// Like [`open_since`], but cached. If the promotion cannot be read, it returns the view's
     /// revision, so that the journal records more rather than less.
     fn promoted(&self, view: &dyn LedgerView) -> Option<u64> {
-        let began = self.recovery.get(view.epoch(), || view.recovery());
-        began.map_or(Some(view.revision()), |began| unexpired(began, view))
+        let opened = self.recovery.get(view.epoch(), || began(view));
+        opened.map_or(Some(view.revision()), |began| unexpired(began, view))
     }
 
     /// Whether every member supports the journal. It also checks the stored level, because the

@@ -11,6 +11,7 @@
 //! repair/branches/<branch>                          the progress of the upload
 //! repair/homes/<branch>/<namespace>                 the namespace that stores another's rows
 //! repair/queue/<branch>/<phase>/<namespace>-<row>   a row that awaits its owner, and its retry time
+//! repair/offers/<branch>/<namespace>-<row>          the removals that a restore has undone in a row
 //! ```
 //!
 //! In a namespace, or in its nearest ancestor if only the old cluster has it:
@@ -69,6 +70,21 @@ pub(crate) struct Branch {
     /// The position of the last upload that ended.
     #[prost(message, optional, tag = "8")]
     pub(crate) finished: Option<Position>,
+    /// Set if a restore has replaced this history.
+    #[prost(message, optional, tag = "9")]
+    pub(crate) replaced: Option<Replaced>,
+}
+
+/// The state that a restore has replaced.
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct Replaced {
+    /// Its backup file on the node that uploaded it.
+    #[prost(string, tag = "1")]
+    pub(crate) file: String,
+    /// Whether an operator has acknowledged the report since. That ends the offers, and the node
+    /// deletes the file.
+    #[prost(bool, tag = "2")]
+    pub(crate) is_released: bool,
 }
 
 /// What a node is uploading.
@@ -93,10 +109,26 @@ impl Branch {
         rows::read(tx, &Self::row(name))
     }
 
-    /// Whether rows are being uploaded or repaired.
+    /// Loads the branches of restores, with their names.
+    pub(crate) fn of_restores(tx: &mut Transaction) -> Result<Vec<(String, Self)>, Error> {
+        let mut all = Vec::new();
+        for name in Self::names(tx)? {
+            let branch = Self::load(tx, &name)?.filter(|it| it.replaced.is_some());
+            all.extend(branch.map(|it| (name, it)));
+        }
+        Ok(all)
+    }
+
+    pub(crate) fn is_released(&self) -> bool {
+        self.replaced.as_ref().is_some_and(|it| it.is_released)
+    }
+
+    /// Whether rows are being uploaded or repaired, or their removals may still be repeated.
     pub(crate) fn is_active(tx: &mut Transaction, name: &str) -> Result<bool, Error> {
         let is_uploading = Self::load(tx, name)?.is_some_and(|it| it.stage() != Stage::Done);
-        Ok(is_uploading || has_children(tx, &cluster(&["queue", name]))?)
+        Ok(is_uploading
+            || has_children(tx, &cluster(&["queue", name]))?
+            || has_children(tx, &cluster(&[OFFERS, name]))?)
     }
 
     /// Whether a finished upload already has everything that a node whose log ends at `position`
@@ -160,8 +192,22 @@ impl Part {
     }
 
     pub(crate) fn queued(&self, phase: i32, row_id: &str) -> Path {
-        let name = format!("{}-{row_id}", hex::encode(self.namespace.0));
-        cluster(&["queue", &self.branch, &phase.to_string(), &name])
+        cluster(&["queue", &self.branch, &phase.to_string(), &self.entry_name(row_id)])
+    }
+
+    pub(crate) fn offers(&self, row_id: &str) -> Path {
+        cluster(&[OFFERS, &self.branch, &self.entry_name(row_id)])
+    }
+
+    fn entry_name(&self, row_id: &str) -> String {
+        format!("{}-{row_id}", hex::encode(self.namespace.0))
+    }
+
+    /// Parses the last segment of [`Self::queued`] or [`Self::offers`] into a part and a row's ID.
+    pub(crate) fn of_entry<'a>(branch: &str, name: &'a str) -> Result<(Self, &'a str), Error> {
+        let (namespace, row_id) = name.split_once('-').unwrap_or_default();
+        let namespace = NamespaceId(id_of(&hex::decode(namespace).unwrap_or_default())?);
+        Ok((Self { branch: branch.to_owned(), namespace }, row_id))
     }
 
     pub(crate) fn headers(&self) -> Path {
@@ -236,6 +282,7 @@ pub(crate) fn id_of(bytes: &[u8]) -> Result<[u8; 16], Error> {
 }
 
 pub(crate) const JOURNAL: &str = "fork-journal";
+pub(crate) const OFFERS: &str = "offers";
 pub(crate) const ROWS: &str = "repair-rows";
 pub(crate) const VALUES: &str = "repair-values";
 /// After this silence, another node takes an upload over.
@@ -259,9 +306,13 @@ mod tests {
             stage: 2,
             gaps,
             finished: Some(position),
+            replaced: None,
         };
         let golden = "080112060801100218031a04080110022004280530023a0167420408011002";
         assert_eq!(hex::encode(branch.encode_to_vec()), golden);
+        let replaced = Some(Replaced { file: "f".into(), is_released: true });
+        let restored = Branch { replaced, ..branch }.encode_to_vec();
+        assert_eq!(hex::encode(restored), format!("{golden}4a050a01661001"));
         let header =
             Header { mount: vec![1], path: "p".into(), revision: 3, position, cursor: "c".into() };
         assert_eq!(hex::encode(header.encode_to_vec()), "0a010112017018032204080110022a0163");

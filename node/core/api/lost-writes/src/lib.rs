@@ -1,4 +1,5 @@
-//! Repairs and reports the writes that a forced promotion lost.
+//! Repairs and reports the writes of a lost history: those that a forced promotion, a quorum recovery
+//! or a restore has left behind.
 //!
 //! The histories of the old cluster and this one are equal up to the *fork*. The old cluster's later
 //! history is a *branch*, of which each old node has a prefix.
@@ -11,10 +12,16 @@
 //!    repair, its findings and the removal from the queue are one entry, so each happens once.
 //! 5. The uploaded values are erased ([`sweep()`]). The findings alert until they are acknowledged.
 //!
+//! A restore takes the same steps before it replaces anything, on a private copy of its backup
+//! (`restore`). It only offers to repeat removals of access (`offers`).
+//!
 //! A finding closes once its command has nothing left to do ([`Recheck`]). The repair knows no specific
 //! engine, only those commands. The report has names, but never values.
 
 mod journal;
+
+// A restore.
+mod restore;
 
 // The returned node.
 mod comparison;
@@ -28,6 +35,7 @@ mod decisions;
 mod discarded;
 mod job;
 mod leases;
+mod offers;
 mod old_rows;
 mod owners;
 mod sweep;
@@ -40,6 +48,7 @@ mod remedy;
 mod report;
 mod routes;
 
+mod adapted_view;
 mod layout;
 mod phase;
 mod trash;

@@ -8,9 +8,9 @@ use conclave_kernel::{Error, ErrorCode};
 use conclave_mount::Request;
 use conclave_mount::repair::{Fate, Finding, LostRow, Severity, Status};
 
-use crate::area::{Area, AreaContext, Scope};
+use crate::area::{Area, AreaContext, Pass, Scope};
 use crate::phase::{first_name, shown_path};
-use crate::{decisions, trash};
+use crate::{decisions, restore, trash};
 
 /// Runs the row's hooks. Returns a generic finding if the row needs one.
 pub(crate) async fn offer(
@@ -18,6 +18,9 @@ pub(crate) async fn offer(
     cx: &mut AreaContext<'_>,
     lost: &mut LostRow<'_>,
 ) -> Result<Option<Finding>, Error> {
+    if cx.pass == Pass::Keep && restore::adopt_lost_value(cx, lost)? {
+        return Ok(None);
+    }
     let is_system = [MountId::CORE, SYNC_ID].contains(&cx.row.mount);
     if cx.tx.namespace() != cx.namespace || !is_system && cx.mount.is_none() {
         Area::run(areas, Scope::Unmounted, cx, lost).await?;
@@ -25,7 +28,7 @@ pub(crate) async fn offer(
     }
     match cx.mount {
         None if lost.path.starts_with("trash/entries/") => {
-            trash::report_purge(cx, lost)?;
+            Area::new("", trash::report_purge).apply(cx, lost).await?;
             Area::run(areas, Scope::Core(lost.path), cx, lost).await?;
         }
         None => Area::run(areas, Scope::Core(&shown_path(cx.row)), cx, lost).await?,
@@ -40,10 +43,7 @@ pub(crate) async fn offer(
         }
         Some(mount) => {
             Area::run(areas, Scope::Mounted, cx, lost).await?;
-            let (kernel, engine) = (cx.kernel, cx.kernel.engines.of(mount)?);
-            let view = Arc::new(mount.view(&kernel.settings));
-            let request = Request::internal(lost.path, cx.now_ms, view);
-            kernel.in_mount(cx.tx, mount, &request, |cx| engine.repair(cx, lost))?;
+            Area::of_engine(mount, call_engine).apply(cx, lost).await?;
         }
     }
     if !lost.is_claimed() {
@@ -52,8 +52,15 @@ pub(crate) async fn offer(
     decisions::name_deleters(cx, lost)?;
     let name = first_name(cx.row);
     let is_companion = name == "trash" || cx.mount.is_none() && COMPANIONS.contains(&name);
-    let is_reported = lost.is_claimed() || !lost.findings().is_empty();
+    let is_reported = lost.is_claimed() || !lost.findings().is_empty() || !cx.offered.is_empty();
     Ok(if is_reported || is_companion { None } else { unclaimed(cx, lost) })
+}
+
+fn call_engine(cx: &mut AreaContext<'_>, lost: &mut LostRow<'_>) -> Result<(), Error> {
+    let Some(mount) = cx.mount else { return Ok(()) };
+    let (kernel, engine) = (cx.kernel, cx.kernel.engines.of(mount)?);
+    let request = Request::internal(lost.path, cx.now_ms, Arc::new(mount.view(&kernel.settings)));
+    kernel.in_mount(cx.tx, mount, &request, |cx| engine.repair(cx, lost))
 }
 
 fn unmounted(cx: &AreaContext<'_>) -> Finding {

@@ -83,20 +83,8 @@ impl Returned {
         let mut fork = Fork::default();
         (fork.revision, fork.fork_ms, fork.old_ms) = (self.shared, self.fork_ms, view.stamped_ms());
         let state = Branch { epoch, fork, position, ..Branch::default() };
-        let next =
-            Upload { branch, state, is_first: true, findings: leading(), ..Upload::default() };
-        let has_journal = self.journal_gap(old).is_none();
-        Uploader {
-            sides: &sides,
-            engines,
-            has_journal,
-            deliver,
-            next,
-            bytes: 0,
-            visited: 0,
-            is_cut_off: false,
-        }
-        .run()
+        let first = Upload { branch, state, findings: leading(), ..Upload::default() };
+        upload_rows(&sides, engines, self.journal_gap(old).is_none(), first, deliver)
     }
 
     /// Adds the changed names to the report. Returns whether the old state can be read at all.
@@ -129,6 +117,19 @@ impl Returned {
         (level?[..] < FEATURE_LEVEL.to_be_bytes()[..])
             .then_some("the promotion preceded the upgrade")
     }
+}
+
+/// Compares both sides, and delivers the lost rows of the branch that the message `first` names.
+pub(crate) fn upload_rows(
+    sides: &Sides,
+    engines: &EngineRegistry,
+    has_journal: bool,
+    first: Upload,
+    deliver: &mut Deliver<'_>,
+) -> Result<Option<Wait>, Error> {
+    let next = Upload { is_first: true, ..first };
+    Uploader { sides, engines, has_journal, deliver, next, bytes: 0, visited: 0, is_cut_off: false }
+        .run()
 }
 
 /// What must happen before a node can upload more.

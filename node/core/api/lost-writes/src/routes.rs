@@ -4,28 +4,32 @@ use std::collections::BTreeMap;
 
 use conclave_barrier::{Path, Transaction};
 use conclave_kernel::endpoint::{Context, Endpoint};
-use conclave_kernel::errors::from_barrier;
+use conclave_kernel::errors::{from_barrier, from_ledger};
 use conclave_kernel::internal::{Data, typed};
 use conclave_kernel::pause::Pause;
 use conclave_kernel::{Error, Kernel, rows};
 use conclave_mount::effects::{CHANGES, DELETES, SHOWS};
 use conclave_mount::fields::Integer;
 use conclave_routes::lost_writes::{
-    self as api, ACKNOWLEDGE, AcknowledgeRequest, CLEAR, Change, NodeReport, READ, ReportRequest,
+    self as api, ACKNOWLEDGE, AcknowledgeRequest, CLEAR, Change, NodeReport, READ, REPEAT, RepeatRequest, Repeated, ReportRequest,
     Write,
 };
 
 use crate::findings::{OPEN_RANKS, RANKS, StoredFinding, Summary, count_running};
-use crate::journal;
 use crate::layout::{Branch, FEATURE_LEVEL, Stage, cluster, reports};
 use crate::report::{LostWrite, Report};
+use crate::{journal, offers};
 
 /// Returns the routes that read, acknowledge and delete the report.
 pub fn routes() -> Vec<Endpoint> {
     vec![
-        typed(READ, "List the writes that forced promotions lost.", read).does(SHOWS).sudo(),
+        typed(READ, "List the writes that restores and forced promotions lost.", read).does(SHOWS).sudo(),
         typed(CLEAR, "Delete the reports of lost writes.", clear).does(DELETES).sudo(),
         typed(ACKNOWLEDGE, "End the alert about lost writes.", acknowledge)
+            .does(CHANGES)
+            .controls()
+            .sudo(),
+        typed(REPEAT, "Repeat removals of access that a restore undid.", repeat)
             .does(CHANGES)
             .controls()
             .sudo(),
@@ -46,13 +50,16 @@ async fn read(cx: &mut Context<'_>, query: ReportRequest) -> Result<Data<api::Re
     let may_delete = incomplete.is_empty() && !summary.needs_old_data;
     let mut reports = Vec::new();
     for report in &stored {
+        let branch = report.position.map_or(Ok(None), |_| Branch::load(tx, &report.branch))?;
+        let replaced = branch.and_then(|it| it.replaced).filter(|it| !it.is_released);
         reports.push(NodeReport {
+            may_delete_set_aside: Some(may_delete && replaced.is_none()),
+            replaced_state: replaced.map(|it| it.file).filter(|file| !file.is_empty()),
             node: report.node.clone(),
             epoch: report.epoch,
             entries: report.entries,
             omitted: report.omitted,
             warnings: report.all_warnings(tx)?,
-            may_delete_set_aside: Some(may_delete),
         });
     }
     Data::new(&api::Report {
@@ -60,6 +67,7 @@ async fn read(cx: &mut Context<'_>, query: ReportRequest) -> Result<Data<api::Re
         writes: if after.is_none() { writes(&stored) } else { Vec::new() },
         findings: findings?,
         next,
+        queued: count(tx, &cluster(&["queue"]))?,
         total: counts.iter().sum(),
         open: counts[..OPEN_RANKS].iter().sum(),
         complete: incomplete.is_empty(),
@@ -70,7 +78,7 @@ async fn read(cx: &mut Context<'_>, query: ReportRequest) -> Result<Data<api::Re
 
 /// Loads up to `limit` findings after the cursor `after`, most urgent first. Also returns the next
 /// cursor if there are more.
-fn page(
+pub(crate) fn page(
     tx: &mut Transaction,
     summary: Summary,
     after: &str,
@@ -127,7 +135,7 @@ fn incomplete(
         reports.iter().map(|it| it.epoch).fold(Summary::load(tx)?.reported_epoch, u64::max);
     if kernel.operator.feature_level() >= FEATURE_LEVEL
         && reported < tx.view().epoch()
-        && journal::open_since(&**tx.view())?.is_some()
+        && journal::unexpired(tx.view().recovery().map_err(from_ledger)?, &**tx.view()).is_some()
     {
         reasons.push("no node of the old cluster has returned".to_owned());
     }
@@ -165,13 +173,19 @@ async fn acknowledge(cx: &mut Context<'_>, body: AcknowledgeRequest) -> Result<D
         )));
     }
     Summary::change(cx.tx, |it| Summary { is_alerting: false, needs_old_data: false, ..it })?;
+    offers::release(cx.tx)?;
     Ok(Data::empty())
+}
+
+async fn repeat(cx: &mut Context<'_>, body: RepeatRequest) -> Result<Data<Repeated>, Error> {
+    Data::new(&offers::order(cx.kernel, cx.tx, &body)?)
 }
 
 /// Deletes the reports and findings. A running repair continues, and what was repaired is not
 /// repaired again.
 async fn clear(cx: &mut Context<'_>) -> Result<Data<()>, Error> {
     if cx.kernel.operator.feature_level() >= FEATURE_LEVEL {
+        offers::release(cx.tx)?;
         let reported_epoch = cx.tx.view().epoch();
         Summary::change(cx.tx, |it| Summary { reported_epoch, ..it })?;
         let is_unfinished = !incomplete(cx.kernel, cx.tx, &[])?.is_empty();
@@ -192,7 +206,7 @@ fn load_reports(tx: &mut Transaction) -> Result<Vec<Report>, Error> {
     report_rows(tx)?.iter().filter_map(|row| rows::read(tx, row).transpose()).collect()
 }
 
-fn report_rows(tx: &mut Transaction) -> Result<Vec<Path>, Error> {
+pub(crate) fn report_rows(tx: &mut Transaction) -> Result<Vec<Path>, Error> {
     let page = tx.list(&reports(None), None, REPORTS_MAX).map_err(from_barrier)?;
     Ok(page.names.into_iter().map(|name| reports(Some(name))).collect())
 }

@@ -11,10 +11,12 @@ use conclave_kernel::errors::from_barrier;
 use conclave_kernel::mounts::{MountCache, MountRecord, SYNC_ID, disabled};
 use conclave_kernel::namespaces::{NamespaceTable, Namespaces};
 use conclave_kernel::{Error, ErrorCode, Settings, rows, trash};
+use conclave_mount::lost_value;
 use conclave_mount::repair::Fate;
 
+use crate::adapted_view::{AdaptedView, RowFilter};
 use crate::journal;
-use crate::phase::is_derived;
+use crate::phase::{first_name, is_derived};
 use crate::trash::keeps_namespace;
 
 #[derive(Clone, Copy)]
@@ -29,6 +31,9 @@ pub(crate) struct Sides {
     old_mounts: MountCache,
     current_mounts: MountCache,
     shared: u64,
+    /// Set for a restore, whose old state may have gone through other restores. Its revisions then
+    /// show nothing, so each row that this filter accepts may be lost.
+    differs: Option<RowFilter>,
 }
 
 /// Receives a row, with a transaction in which it exists. If the row is lost, it also gets the old
@@ -45,7 +50,13 @@ impl Sides {
         let current_mounts =
             MountCache::open(&current.upgrade().ok_or_else(sealed)?, Settings::default())?;
         let states = [Arc::downgrade(old), current].map(|it| (it, Namespaces::default()));
-        Ok(Self { states, old_mounts, current_mounts, shared })
+        Ok(Self { states, old_mounts, current_mounts, shared, differs: None })
+    }
+
+    /// Makes the old side the state that a restore replaces. `differs` must accept every row whose
+    /// ciphertext is not the same on both sides.
+    pub(crate) fn of_restore(self, differs: RowFilter) -> Self {
+        Self { differs: Some(differs), ..self }
     }
 
     pub(crate) fn begin(&self, side: Side, namespace: NamespaceId) -> Result<Transaction, Error> {
@@ -83,9 +94,10 @@ impl Sides {
         let current = self.table(Side::Current)?;
         for namespace in table.removed() {
             let id = namespace.id()?;
-            if self.is_lost(old, &rows::retained_namespace(&id.0))?
+            let marker = rows::retained_namespace(&id.0);
+            if self.is_lost(old, &marker)?
                 && trash::has_namespace(old, &table, id)?
-                && current.by_id(id).is_some()
+                && (current.by_id(id).is_some() || self.is_parked(old, &marker)?)
             {
                 namespaces.push((id, namespace.path.clone()));
             }
@@ -120,12 +132,28 @@ impl Sides {
         }
         let current = &mut self.begin(Side::Current, namespace)?;
         let (enabled, removed) = (self.current_mounts.at(current)?, disabled::ids(current)?);
-        mounts.retain(|it| enabled.by_id(&it.id).is_some() || removed.contains(&it.id().0));
-        Ok(mounts)
+        let mut kept = Vec::new();
+        for mount in mounts {
+            let is_here = enabled.by_id(&mount.id).is_some() || removed.contains(&mount.id().0);
+            if is_here || self.is_parked(old, &rows::retained_mount(&mount.id))? {
+                kept.push(mount);
+            }
+        }
+        Ok(kept)
+    }
+
+    /// Whether the state that a restore replaces keeps a mount or namespace as a lost value, which
+    /// the restored state must then keep too. The trash's own markers are empty.
+    fn is_parked(&self, old: &mut Transaction, marker: &Path) -> Result<bool, Error> {
+        Ok(self.differs.is_some() && rows::read(old, marker)? == Some(true))
     }
 
     fn is_lost(&self, old: &mut Transaction, row: &Path) -> Result<bool, Error> {
-        Ok(old.revision_of(row).map_err(from_barrier)? > self.shared)
+        Ok(self.may_be_lost(old.revision_of(row).map_err(from_barrier)?))
+    }
+
+    fn may_be_lost(&self, old_revision: u64) -> bool {
+        old_revision > if self.differs.is_some() { 0 } else { self.shared }
     }
 
     /// Visits the rows of both states below `root`. A row that cannot be compared fails the call, but
@@ -148,7 +176,7 @@ impl Sides {
         }
         self.walk(Side::Old, id, root, &mut |tx, row| {
             let revision = tx.revision_of(row).map_err(from_barrier)?;
-            visit(tx, row, (revision > self.shared).then_some(revision))
+            visit(tx, row, self.may_be_lost(revision).then_some(revision))
         })?;
         failure.map_or(Ok(()), Err)
     }
@@ -174,14 +202,14 @@ impl Sides {
     ) -> Result<(), Error> {
         let mut pages = vec![(root.clone(), None)];
         while let Some((directory, cursor)) = pages.pop() {
-            let page =
-                self.begin(side, namespace)?.scan_page(&directory, cursor.as_ref(), PAGE_NAMES);
+            let page = self.lister(side, namespace)?.scan_page(&directory, cursor.as_ref(), PAGE_NAMES);
             let (names, next) = page.map_err(from_barrier)?;
             pages.extend(next.map(|next| (directory.clone(), Some(next))));
             for name in names {
                 let mut child = directory.clone();
                 child.segments.push(name.strip_suffix('/').unwrap_or(&name).to_owned());
-                if directory.segments.is_empty() && is_derived(&child) {
+                let is_carried = self.differs.is_some() && first_name(&child) == lost_value::DIRECTORY;
+                if directory.segments.is_empty() && is_derived(&child) && !is_carried {
                     continue;
                 }
                 if name.ends_with('/') {
@@ -192,6 +220,16 @@ impl Sides {
             }
         }
         Ok(())
+    }
+
+    /// Starts a transaction whose directories omit the rows that are known to be equal.
+    fn lister(&self, side: Side, namespace: NamespaceId) -> Result<Transaction, Error> {
+        let mut tx = self.begin(side, namespace)?;
+        let Some(differs) = &self.differs else { return Ok(tx) };
+        let barrier = self.states[side as usize].0.upgrade().ok_or_else(sealed)?;
+        let mut lister = barrier.transaction(AdaptedView::filtered(tx.view().clone(), differs));
+        lister.enter(tx.enter(None));
+        Ok(lister)
     }
 }
 

@@ -33,6 +33,12 @@ pub async fn receive(kernel: &Kernel, from: u64, message: &[u8]) -> Result<(), E
     reserve::scope(claim, Box::pin(store)).await
 }
 
+/// Queues the hooks that check the result of a branch's removals of access.
+pub(crate) fn queue_last(tx: &mut Transaction, branch: &str) -> Result<(), Error> {
+    let part = Part { branch: branch.to_owned(), namespace: NamespaceId::ROOT };
+    rows::write(tx, &part.queued(Phase::Last as i32, "last"), &0_u64)
+}
+
 /// A node's report, or else its progress with any rows. Tags are never reused.
 #[derive(Clone, Message)]
 #[prost(skip_debug)]
@@ -109,9 +115,8 @@ impl Upload {
             Summary::alert(tx)?;
         }
         self.findings.iter().try_for_each(|finding| finding.store(tx))?;
-        if is_last {
-            let part = Part { branch: self.branch.clone(), namespace: NamespaceId::ROOT };
-            rows::write(tx, &part.queued(Phase::Last as i32, "last"), &0_u64)?;
+        if is_last && state.replaced.is_none() {
+            queue_last(tx, &self.branch)?;
         }
         self.chunk.as_ref().map_or(Ok(()), |chunk| chunk.store(kernel, tx, &self.branch))
     }

@@ -3,6 +3,7 @@
 use conclave_barrier::Transaction;
 use conclave_kernel::Error;
 use conclave_kernel::identity::ENTITIES;
+use conclave_mount::internal::RESTRICTION;
 use conclave_mount::repair::{ACCESS, Fate, Finding, LostRow, Remedy, Severity, Status};
 use prost::Message;
 
@@ -40,7 +41,7 @@ pub fn settings(tx: &mut Transaction, lost: &mut LostRow<'_>) -> Result<(), Erro
         let consequence = "Logins that needed MFA in the old cluster need it here too.";
         lost.report(match enforce(&mut own, by_id(&base, &rule.id), rule) {
             true => {
-                Finding::new(Severity::Critical, Status::Repaired, "restriction", path, consequence)
+                Finding::new(Severity::Critical, Status::Repaired, RESTRICTION, path, consequence)
             }
             false => unapplied(
                 Severity::Critical,

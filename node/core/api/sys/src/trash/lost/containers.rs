@@ -220,7 +220,9 @@ fn park_mount(
     }
     let old: &mut dyn OldState = &mut cx.old_mount(cx.namespace, MountId::CORE)?;
     let base = old.base(MOUNTS)?.and_then(|it| MountList::decode(it).ok()).unwrap_or_default();
-    let is_new = old.is_lost(MOUNTS)? && base.mounts.iter().all(|it| it.id != mount.id);
+    // The state that a restore replaces may have parked it already.
+    let was_parked = old.rows().load(&marker.segments.join("/"))? == Some(true);
+    let is_new = (was_parked || old.is_lost(MOUNTS)?) && base.mounts.iter().all(|it| it.id != mount.id);
     if !is_new || parked.is_some() || !begin_parking(cx.tx, &mount.id, &marker)? {
         return Ok(false);
     }

@@ -191,7 +191,8 @@ pub async fn restore<R: Read + Send + 'static>(
     if !health.as_ref().is_ok_and(|it| it.feature_level >= Some(FEATURE_LEVEL)) {
         if options.needs_feature_level() {
             health?;
-            let message = "these options need an unsealed cluster in which every member is upgraded";
+            let message =
+                "these options need an unsealed cluster in which every member is upgraded";
             return Err(Error::Argument { message: message.into() });
         }
         let older = RestoreOptions { force, resume: options.resume, dry_run };

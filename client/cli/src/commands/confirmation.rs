@@ -28,11 +28,16 @@ impl Confirmation {
             "" => String::new(),
             namespace => format!(" in namespace {namespace}"),
         };
-        let _ = write!(stderr(), "{action}{place}? [y/N] ");
-        let answer = crate::input::line(stdin().lock()).unwrap_or_default();
-        match answer.trim().to_lowercase().as_str() {
-            "y" | "yes" => Ok(()),
-            _ => Err(Failure::local("not confirmed; nothing was changed".into())),
+        match choose(&format!("{action}{place}")) {
+            true => Ok(()),
+            false => Err(Failure::local("not confirmed; nothing was changed".into())),
         }
     }
+}
+
+/// Asks a question on the terminal, and returns whether the answer is yes.
+pub(crate) fn choose(question: &str) -> bool {
+    let _ = write!(stderr(), "{question}? [y/N] ");
+    let answer = crate::input::line(stdin().lock()).unwrap_or_default();
+    matches!(answer.trim().to_lowercase().as_str(), "y" | "yes")
 }

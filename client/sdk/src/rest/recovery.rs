@@ -1,10 +1,10 @@
 //! The `Recovery` and `Backup` services over HTTP.
 
 use conclave_proto::v1::backup_server::Backup;
-use conclave_proto::v1::{self, backup_upload};
-use conclave_routes::restore::Options;
 use conclave_proto::v1::recovery_server::Recovery;
 use conclave_proto::v1::restore_request::Part;
+use conclave_proto::v1::{self, backup_upload};
+use conclave_routes::restore::Options;
 use http::Method;
 use http_body_util::StreamBody;
 use hyper::body::Frame;

@@ -57,7 +57,7 @@ impl From<Settings> for CoreOptions {
 }
 
 /// The system API, and the hooks through which the kernel reaches MFA and OIDC.
-fn extensions() -> Extensions {
+pub(crate) fn extensions() -> Extensions {
     let tables = [
         conclave_sys_api::routes(),
         conclave_catalog::routes(),

@@ -16,6 +16,7 @@ use serde_json::Value;
 use crate::Core;
 
 /// The key names that were in use or reserved before a restore.
+#[derive(Default)]
 pub(crate) struct KeyNames {
     mounts: Vec<MountNames>,
     warnings: Vec<String>,

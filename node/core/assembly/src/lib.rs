@@ -13,6 +13,7 @@ pub mod internal;
 mod key_names;
 mod maintenance;
 mod repair;
+mod restore;
 mod rollback;
 
 pub use self::core::{Core, CoreOptions};

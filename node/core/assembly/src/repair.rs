@@ -16,7 +16,7 @@ impl Core {
 }
 
 /// The owners of the core's rows.
-fn areas() -> Vec<Area> {
+pub(crate) fn areas() -> Vec<Area> {
     let tables = [
         conclave_lost_writes::lease_repairs(),
         conclave_lost_writes::trash_repairs(),

@@ -15,6 +15,11 @@ pub struct Rollback {
     upgraded: Result<(), Error>,
 }
 
+/// Drops the key names from a rollback, because the restore has adopted the keys themselves.
+pub fn without_key_names(rollback: Rollback) -> Rollback {
+    Rollback { key_names: KeyNames::default(), ..rollback }
+}
+
 impl Core {
     /// Prepares the restore of a backup whose last write has the cluster time `backup_ms`.
     /// **Outside calls must be held** until [`Self::finish_rollback`] returns.

@@ -8,6 +8,7 @@ mod fake_node;
 mod fork;
 mod logins;
 mod requests;
+mod restore;
 
 use bytes::Bytes;
 use conclave_kernel::{Error, ErrorCode};
@@ -16,6 +17,7 @@ use serde_json::Value;
 pub use bench::Bench;
 pub use fake_node::{FakeNode, NONCE};
 pub use logins::{CONTROL_GROUP, LoginBench};
+pub use restore::Backup;
 
 /// The code of a result that must be an error.
 #[track_caller]

@@ -1,12 +1,13 @@
 //! Implements [`Ledger`], the barrier's storage interface, on Raft and the store. It is the only
-//! link between the plaintext and ciphertext halves of a node, and it only converts types and
-//! guards the reserve of a full disk.
+//! link between the plaintext and ciphertext halves of a node, and it only converts types, guards
+//! the reserve of a full disk, and holds commits during a restore.
 //!
 //! A panic in Raft or the store must stop the node, not just the calling request. So each call that
 //! does more than read a field runs under `panics::critical`.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use bytes::Bytes;
 use conclave_barrier::ledger::{
@@ -14,9 +15,11 @@ use conclave_barrier::ledger::{
     ReadPoint, RequestId, Row, SessionChange, Write,
 };
 use conclave_core::reserve::{self, Claim, Level, Reserve};
+use conclave_ports::Ports;
 use conclave_proto::v1;
 use conclave_raft::{ProposeError, Raft, ReadError};
 use conclave_store::state::{self, Outcome, State, StateError, View};
+use tokio::sync::{RwLock, RwLockWriteGuard};
 
 use crate::data_dir::Space;
 use crate::panics::{critical, critical_future};
@@ -27,17 +30,37 @@ pub struct RaftLedger {
     state: State,
     space: Option<Arc<Space>>,
     reserve: Reserve,
+    /// Each commit shares it, and a restore takes it alone.
+    gate: RwLock<()>,
+    /// Limits the wait at the gate. It is set before the gate first closes.
+    ports: OnceLock<Ports>,
 }
 
 impl RaftLedger {
     /// `state` must be the state machine that `raft` applies to.
     pub fn new(raft: Raft, state: State) -> Self {
-        Self { raft, state, space: None, reserve: Reserve::default() }
+        let (reserve, gate, ports) = Default::default();
+        Self { raft, state, space: None, reserve, gate, ports }
     }
 
     /// Lets writes with a claim use the reserve of this disk.
     pub(crate) fn with_space(self, space: Arc<Space>) -> Self {
         Self { space: Some(space), ..self }
+    }
+
+    /// Waits for the running commits, and holds new ones until the result is dropped. A restore would
+    /// lose whatever is acknowledged after it has read the state that it replaces.
+    pub(crate) async fn hold_commits(&self, ports: &Ports) -> RwLockWriteGuard<'_, ()> {
+        self.ports.get_or_init(|| ports.clone());
+        self.gate.write().await
+    }
+
+    /// Waits for the end of a hold. The batch may then be for a state that no longer exists, so its
+    /// request must run again.
+    async fn wait_out_hold(&self) -> Result<Committed, LedgerError> {
+        let ports = self.ports.get().ok_or(LedgerError::Busy)?;
+        let opened = ports.within(HOLD_WAIT_MAX, self.gate.read()).await;
+        opened.map(|_| Committed::ConditionFailed).map_err(|_| LedgerError::Busy)
     }
 
     /// Checks that the disk has room for `batch`. Returns whether it may use the reserve.
@@ -92,6 +115,9 @@ impl Ledger for RaftLedger {
 
     fn commit(&self, batch: Batch) -> BoxFuture<'_, Result<Committed, LedgerError>> {
         critical_future(async move {
+            let Ok(_open) = self.gate.try_read() else {
+                return Box::pin(self.wait_out_hold()).await;
+            };
             let _write = match &self.space {
                 Some(space) => Some(space.start_write(reserve::entry_bytes(&batch)).await),
                 None => None,
@@ -128,6 +154,9 @@ pub(crate) fn view_of(state: &State) -> Arc<dyn LedgerView> {
 pub(crate) fn rows_read() -> u64 {
     ROWS_READ.load(Ordering::Relaxed)
 }
+
+/// How long a write waits for a restore before it is refused.
+const HOLD_WAIT_MAX: Duration = Duration::from_secs(10);
 
 /// Cheaper than a counter of the metrics recorder.
 static ROWS_READ: AtomicU64 = AtomicU64::new(0);
@@ -268,7 +297,7 @@ fn into_session_change(change: SessionChange) -> v1::SessionChange {
     v1::SessionChange { kind: Some(kind) }
 }
 
-fn from_outcome(revision: u64, outcome: Outcome) -> Committed {
+pub(crate) fn from_outcome(revision: u64, outcome: Outcome) -> Committed {
     match outcome {
         Outcome::Nothing => Committed::Applied { revision },
         Outcome::Applied { revision } => Committed::Applied { revision },

@@ -254,6 +254,7 @@ const TABLE: &[(&str, &[&str])] = &[
     (
         "conclave-core",
         &[
+            "routes",
             "lost-access",
             "access",
             "catalog",

@@ -17,6 +17,7 @@ mod pgp;
 mod raft;
 mod region;
 mod rekey;
+mod restore;
 mod restore_report;
 mod restore_upload;
 mod rotate;

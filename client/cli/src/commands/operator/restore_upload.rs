@@ -6,7 +6,8 @@ use std::fs::File;
 use std::io::{self, Seek as _};
 use std::path::Path;
 
-use conclave_sdk::{Client, ErrorCode, RestoreOptions, RestoreReport};
+use conclave_sdk::internal::{self, Restore, Restored};
+use conclave_sdk::{Client, ErrorCode};
 use tokio::signal::ctrl_c;
 
 use crate::Failure;
@@ -15,14 +16,14 @@ use crate::Failure;
 /// one stops waiting for the report.
 pub(super) async fn restore(
     client: &Client,
-    options: RestoreOptions,
+    options: &Restore,
     path: &Path,
-) -> Result<RestoreReport, Failure> {
+) -> Result<Restored, Failure> {
     let (operator, uploading) = (client.operator(), Cell::new(None));
     if options.dry_run {
-        return Ok(operator.restore(options, || File::open(path)).await?);
+        return Ok(internal::restore(&operator, options, || File::open(path)).await?);
     }
-    let restore = operator.restore(options, || {
+    let restore = internal::restore(&operator, options, || {
         let file = File::open(path)?;
         uploading.set(Some(file.try_clone()?));
         Ok(file)
@@ -52,6 +53,5 @@ fn has_unread_bytes(mut file: File) -> io::Result<bool> {
 
 const TOO_LATE: &str = "The snapshot is sent, so the restore cannot be cancelled. Waiting for its \
                         report; press Ctrl-C again to lose it.";
-const UNKNOWN: &str = "the leader did not confirm the restore, which may or may not have taken \
-    effect. If this is the cluster's own snapshot, repeat the restore either way, which revokes \
-    newer batch tokens, and reserve the names of newer transit keys by hand";
+const UNKNOWN: &str = "the leader did not confirm the restore, which has either taken effect in full \
+    or not at all; it has if `conclave operator members` shows a higher epoch";

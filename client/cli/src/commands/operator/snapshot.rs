@@ -6,19 +6,18 @@ use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
 use conclave_platform::files;
-use conclave_sdk::{ErrorCode, Operation, RestoreOptions};
-use conclave_workstation::snapshot_file::{Draft, spool};
+use conclave_sdk::{ErrorCode, Operation};
+use conclave_workstation::snapshot_file::Draft;
 use serde_json::{Value, json};
-use tempfile::NamedTempFile;
 
-use super::{restore_report, restore_upload};
+use super::restore::Restore;
 use crate::{Context, Failure, Format, Output, Style, conclaved, output};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Snapshot {
     /// Save a signed snapshot that contains every acknowledged write
     Save(Save),
-    /// Replace all data in the cluster with a snapshot
+    /// Go back to a snapshot, keeping newer keys and leases and reporting the rest
     Restore(Restore),
     /// Verify a snapshot's checksums and signature; needs no server
     Verify(Verify),
@@ -32,23 +31,6 @@ pub(crate) struct Save {
     /// snapshot is complete and verified. Verification needs temporary space in TMPDIR, or else
     /// next to the file. The signing key is checked if the token can read
     /// sys/storage/raft/configuration
-    #[arg(value_name = "FILE")]
-    file: PathBuf,
-}
-
-#[derive(Debug, Args)]
-pub(crate) struct Restore {
-    /// Accept a snapshot of another cluster; all nodes are then sealed and need that cluster's keys
-    #[arg(long)]
-    force: bool,
-    /// Run revocations, rotations and scheduled backups afterwards. Without it, another cluster's
-    /// snapshot starts paused. Use it only if that cluster is gone
-    #[arg(long)]
-    resume: bool,
-    /// Verify the snapshot and list what a restore would undo; change nothing
-    #[arg(long)]
-    dry_run: bool,
-    /// The snapshot file
     #[arg(value_name = "FILE")]
     file: PathBuf,
 }
@@ -192,23 +174,6 @@ fn render_saved(
         rows.extend(text(name).map(|value| (title, value)));
     }
     Output::new(output::pairs(rows))
-}
-
-impl Restore {
-    async fn run(&self, context: &Context) -> Result<Output, Failure> {
-        let format = context.format()?;
-        let client = context.client().await?;
-        let copy = spool(&self.file).map_err(|error| {
-            Failure::local(format!("cannot read {}: {error}", self.file.display()))
-                .remote_in_vault(context.style)
-        })?;
-        let path = copy.as_ref().map_or(self.file.as_path(), NamedTempFile::path);
-        let mut options = RestoreOptions::default();
-        (options.force, options.resume, options.dry_run) = (self.force, self.resume, self.dry_run);
-        let note = if self.dry_run { "" } else { restore_report::ca_note(&client).await };
-        let report = restore_upload::restore(&client, options, path).await?;
-        Ok(restore_report::render(&report, options, format).with_notes(note))
-    }
 }
 
 fn verify_arguments(format: Format, key: Option<&str>, file: &Path) -> Vec<OsString> {

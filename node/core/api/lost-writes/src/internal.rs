@@ -1,9 +1,9 @@
 //! Items for the other crates of this workspace. They are outside the compatibility promise.
 
-pub use crate::comparison::compare;
-pub use crate::decisions::{deletion, has_decided_membership, has_mergeable_settings};
 pub use crate::adapted_view::RowFilter;
 pub use crate::area::{may_remove, removing_access};
+pub use crate::comparison::compare;
+pub use crate::decisions::{deletion, has_decided_membership, has_mergeable_settings};
 pub use crate::offers::order_all;
 pub use crate::restore::{
     Scratch, Source, block_on, is_released, repairs_running, report_undone_rekey, summarize,

@@ -249,7 +249,8 @@ impl Step<'_> {
         let store = |finding: &Finding| {
             let id = finding.namespace.map_or(own, NamespaceId);
             let path = table.by_id(id).map_or("", |namespace| &namespace.path);
-            let stored = StoredFinding::new(finding, self.branch.epoch, (id, path), mount.as_deref());
+            let stored =
+                StoredFinding::new(finding, self.branch.epoch, (id, path), mount.as_deref());
             if pass == Pass::All { stored } else { stored.of_restore(finding) }
         };
         let locate = |finding: &Finding| store(finding).inside(container.as_ref());

@@ -27,8 +27,8 @@ use conclave_barrier::{Barrier, MountId, NamespaceKeys, Owner, Path, Transaction
 use conclave_kernel::errors::{from_barrier, from_ledger};
 use conclave_kernel::feature_level::FEATURE_LEVEL_RECORD;
 use conclave_kernel::internal::clock;
-use conclave_kernel::mounts::{EngineRegistry, MountCache};
 use conclave_kernel::internal::lineage::Lineage;
+use conclave_kernel::mounts::{EngineRegistry, MountCache};
 use conclave_kernel::operator::Operator;
 use conclave_kernel::transaction::aside;
 use conclave_kernel::{Error, Kernel, cluster_secrets, rows};

@@ -68,7 +68,11 @@ pub(crate) fn restored_revision(tx: &Transaction) -> Result<Option<u64>, Error> 
 }
 
 /// Lists the objects of a row whose removal an operator has chosen to repeat.
-pub(crate) fn chosen(tx: &mut Transaction, part: &Part, row_id: &str) -> Result<Vec<String>, Error> {
+pub(crate) fn chosen(
+    tx: &mut Transaction,
+    part: &Part,
+    row_id: &str,
+) -> Result<Vec<String>, Error> {
     let offers = rows::read::<Offers>(tx, &part.offers(row_id))?.unwrap_or_default();
     Ok(offers.all.into_iter().filter(|it| it.is_chosen).map(|it| it.object).collect())
 }
@@ -128,9 +132,11 @@ pub(crate) fn order(
     request: &RepeatRequest,
 ) -> Result<Repeated, Error> {
     let [paths, except] = [&request.paths, &request.except].map(|it| it.as_deref().unwrap_or(&[]));
-    let (after, reader) = (request.after.as_deref().unwrap_or_default(), aside(&kernel.barrier, tx));
+    let (after, reader) =
+        (request.after.as_deref().unwrap_or_default(), aside(&kernel.barrier, tx));
     let open = load_open(reader)?;
-    let has_offer = |path: &&String| open.iter().flat_map(|it| &it.2.all).any(|it| it.is_below(path));
+    let has_offer =
+        |path: &&String| open.iter().flat_map(|it| &it.2.all).any(|it| it.is_below(path));
     if let Some(path) = paths.iter().chain(except).find(|it| after.is_empty() && !has_offer(it)) {
         return Err(Error::invalid(format!(
             "no undone removal is at or below {path:?}; use the paths of the findings, with their \
@@ -147,7 +153,9 @@ pub(crate) fn order(
     let (mut repeated, mut batch_rows) = (Repeated::default(), 0);
     for (branch, name, seen) in open {
         let position = format!("{branch}/{name}");
-        if position.as_str() <= after || !seen.all.iter().any(|it| is_wanted(it) && !is_excepted(it)) {
+        if position.as_str() <= after
+            || !seen.all.iter().any(|it| is_wanted(it) && !is_excepted(it))
+        {
             continue;
         }
         let (part, row_id) = Part::of_entry(&branch, &name)?;
@@ -183,7 +191,8 @@ pub(crate) fn count(tx: Transaction) -> Result<u64, Error> {
 fn load_open(mut tx: Transaction) -> Result<Vec<(String, String, Offers)>, Error> {
     let mut open = Vec::new();
     for (branch, _) in Branch::of_restores(&mut tx)?.into_iter().filter(|it| !it.1.is_released()) {
-        let names = tx.list(&cluster(&[OFFERS, &branch]), None, usize::MAX).map_err(from_barrier)?;
+        let names =
+            tx.list(&cluster(&[OFFERS, &branch]), None, usize::MAX).map_err(from_barrier)?;
         for name in names.names {
             let offers = rows::read(&mut tx, &cluster(&[OFFERS, &branch, &name]))?;
             open.extend(offers.map(|offers| (branch.clone(), name, offers)));

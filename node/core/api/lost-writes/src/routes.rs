@@ -11,8 +11,8 @@ use conclave_kernel::{Error, Kernel, rows};
 use conclave_mount::effects::{CHANGES, DELETES, SHOWS};
 use conclave_mount::fields::Integer;
 use conclave_routes::lost_writes::{
-    self as api, ACKNOWLEDGE, AcknowledgeRequest, CLEAR, Change, NodeReport, READ, REPEAT, RepeatRequest, Repeated, ReportRequest,
-    Write,
+    self as api, ACKNOWLEDGE, AcknowledgeRequest, CLEAR, Change, NodeReport, READ, REPEAT,
+    RepeatRequest, Repeated, ReportRequest, Write,
 };
 
 use crate::findings::{OPEN_RANKS, RANKS, StoredFinding, Summary, count_running};
@@ -23,7 +23,9 @@ use crate::{journal, offers};
 /// Returns the routes that read, acknowledge and delete the report.
 pub fn routes() -> Vec<Endpoint> {
     vec![
-        typed(READ, "List the writes that restores and forced promotions lost.", read).does(SHOWS).sudo(),
+        typed(READ, "List the writes that restores and forced promotions lost.", read)
+            .does(SHOWS)
+            .sudo(),
         typed(CLEAR, "Delete the reports of lost writes.", clear).does(DELETES).sudo(),
         typed(ACKNOWLEDGE, "End the alert about lost writes.", acknowledge)
             .does(CHANGES)

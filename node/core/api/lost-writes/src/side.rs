@@ -202,13 +202,15 @@ impl Sides {
     ) -> Result<(), Error> {
         let mut pages = vec![(root.clone(), None)];
         while let Some((directory, cursor)) = pages.pop() {
-            let page = self.lister(side, namespace)?.scan_page(&directory, cursor.as_ref(), PAGE_NAMES);
+            let page =
+                self.lister(side, namespace)?.scan_page(&directory, cursor.as_ref(), PAGE_NAMES);
             let (names, next) = page.map_err(from_barrier)?;
             pages.extend(next.map(|next| (directory.clone(), Some(next))));
             for name in names {
                 let mut child = directory.clone();
                 child.segments.push(name.strip_suffix('/').unwrap_or(&name).to_owned());
-                let is_carried = self.differs.is_some() && first_name(&child) == lost_value::DIRECTORY;
+                let is_carried =
+                    self.differs.is_some() && first_name(&child) == lost_value::DIRECTORY;
                 if directory.segments.is_empty() && is_derived(&child) && !is_carried {
                     continue;
                 }

@@ -44,6 +44,8 @@ pub struct Bench {
     pub settings: Settings,
     /// The last shared write of each promotion in its history.
     pub(super) forks: Vec<ReadPoint>,
+    /// The epoch that each of them began, and its first revision.
+    pub(super) promotions: Vec<(u64, ReadPoint)>,
 }
 
 impl Bench {
@@ -74,6 +76,7 @@ impl Bench {
             root_token: root_token.to_string(),
             settings: Settings::default(),
             forks: Vec::new(),
+            promotions: Vec::new(),
         };
         let mount = json!({"type": "kv", "options": {"version": "2"}});
         bench.write("sys/mounts/secret", &mount).unwrap();
@@ -108,6 +111,7 @@ impl Bench {
             root_token: self.root_token.clone(),
             settings: self.settings.clone(),
             forks: self.forks.clone(),
+            promotions: self.promotions.clone(),
         };
         copy.restarted()
     }

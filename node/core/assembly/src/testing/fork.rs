@@ -17,6 +17,8 @@ impl Bench {
         let (mut promoted, view) = (self.freeze(), self.ledger.view());
         promoted.forks.push(ReadPoint { revision: view.revision(), leader_ms: view.stamped_ms() });
         promoted.ledger.promote();
+        let view = promoted.ledger.view();
+        promoted.promotions.extend(view.recovery().unwrap().map(|began| (view.epoch(), began)));
         promoted
     }
 

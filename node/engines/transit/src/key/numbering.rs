@@ -21,7 +21,9 @@ pub(super) const LOST: &str =
 /// The current epoch; `None` if no history was lost, or while a member cannot read gaps.
 pub(crate) fn epoch(cx: &mut Context<'_>) -> Result<Option<Epoch>, EngineError> {
     let number = cx.storage().epoch();
-    if !cx.has_lost_history()? || cx.require_feature_level(FEATURE_LEVEL, "a gap in key versions").is_err() {
+    if !cx.has_lost_history()?
+        || cx.require_feature_level(FEATURE_LEVEL, "a gap in key versions").is_err()
+    {
         return Ok(None);
     }
     Ok(Some(Epoch { number, began_ms: cx.epoch_began_ms()? }))

@@ -245,8 +245,11 @@ const CALLS: [(&str, &str); 25] = [
 ];
 
 /// The client-streaming calls.
-const RESTORES: [&str; 3] =
-    ["/conclave.v1.Operator/RestoreSnapshot", "/conclave.v1.Recovery/Restore", "/conclave.v1.Backup/Upload"];
+const RESTORES: [&str; 3] = [
+    "/conclave.v1.Operator/RestoreSnapshot",
+    "/conclave.v1.Recovery/Restore",
+    "/conclave.v1.Backup/Upload",
+];
 
 /// The default limit on an error's data. Clients accept 16 KiB of headers in total, and base64 adds
 /// a third.

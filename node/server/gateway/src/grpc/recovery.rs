@@ -7,8 +7,8 @@ use conclave_proto::v1::backup_server::Backup;
 use conclave_proto::v1::recovery_server::Recovery;
 use conclave_proto::v1::restore_request::Part;
 use conclave_proto::v1::{
-    BackupUpload, BackupUploadStart, LogicalResponse, backup_upload, PauseStatusRequest, PauseStatusResponse, RestoreOptions, RestoreRequest, RestoreResponse,
-    UndoneChanges,
+    BackupUpload, BackupUploadStart, LogicalResponse, PauseStatusRequest, PauseStatusResponse,
+    RestoreOptions, RestoreRequest, RestoreResponse, UndoneChanges, backup_upload,
 };
 use conclave_routes::restore::{Options, Outcome, Undone};
 use futures::StreamExt;

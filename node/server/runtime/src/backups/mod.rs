@@ -4,9 +4,12 @@
 
 mod audited_stream;
 mod download;
+mod merge;
 mod plan;
+mod replaced;
 mod restore;
 mod schedule;
+mod scratch;
 
 use std::io;
 use std::sync::Arc;
@@ -79,7 +82,7 @@ impl Backups {
         let begun = async {
             let permit = self.permits.save()?;
             self.flush_history(core).await;
-            let export = self.prepare_export(running, core, revision)?;
+            let export = self.prepare_export(running, core, Some(revision))?;
             let mut download = Download::start(export, permit, self.base.ports.clone());
             Ok((download.next().await.map_err(internal)?, download))
         };
@@ -128,15 +131,15 @@ impl Backups {
         drop(ports.within(HISTORY_WAIT_MAX, core.barrier().ledger().read_barrier()).await);
     }
 
-    /// Returns a blocking function that exports the applied state, which has reached `revision`.
+    /// Returns a blocking function that exports the applied state.
     ///
-    /// It prefers a copy on disk, because a slow client then keeps no old record versions alive.
-    /// Without room for one, it streams the state.
+    /// For a client, which needs the state to have reached `revision`, it prefers a copy on disk: a
+    /// slow client then keeps no old record versions alive. Otherwise it streams the state.
     fn prepare_export(
         &self,
         running: &Running,
         core: &Core,
-        revision: u64,
+        revision: Option<u64>,
     ) -> Result<impl FnOnce() -> io::Result<BackupWriter> + Send + use<>, Error> {
         let seed = core.cluster_secret(BACKUP_SEED)?;
         let key = || {
@@ -145,14 +148,14 @@ impl Backups {
         };
         let (copy_key, stream_key) = (key()?, key()?);
         let state = running.state.clone();
-        debug_assert!(state.applied_id().is_some_and(|id| id.index >= revision));
+        debug_assert!(state.applied_id().map(|id| id.index) >= revision);
         let info = BackupInfo {
             cluster_id: running.cluster_id,
             cluster_name: running.seal_record()?.cluster_name,
             keyring_term: core.barrier().term(),
             now_ms: self.base.ports.clock.wall_ms(),
         };
-        let room = self.require_free_bytes(state.engine_bytes()).ok();
+        let room = revision.and_then(|_| self.require_free_bytes(state.engine_bytes()).ok());
         let dir = room.and_then(|()| self.spool.make_dir().ok());
         let is_framed = self.base.config.emulate_vault
             && core.kernel().operator.feature_level() >= FRAMED_LEVEL;

@@ -1,11 +1,15 @@
 //! Validates a restore and computes its effects before anything is proposed. A preview returns only
 //! this plan.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use conclave_barrier::BackupSeal;
-use conclave_barrier::ledger::Ledger as _;
+use conclave_barrier::ledger::{Key, Ledger as _};
+use conclave_core::internal::Merged;
+use conclave_core::internal::lineage::{Lineage, Origin};
 use conclave_core::{Core, Error, PAUSE_FEATURE_LEVEL, Pause, Request, Response};
-use conclave_mount::UndoneChanges;
+use conclave_routes::restore::{FEATURE_LEVEL, Options, Outcome, ReplacedState};
 use conclave_seal::is_automatic;
 use conclave_store::snapshot::SnapshotReader;
 use conclave_store::state::row_record_key;
@@ -13,94 +17,121 @@ use prost::Message as _;
 use serde_json::json;
 
 use super::Backups;
+use super::replaced::ReplacedFile;
+use super::scratch::BackupCopy;
 use crate::backup::{PublicKey, Verified};
 use crate::errors::{from_barrier, internal};
-use crate::restore::Replacement;
 use crate::running::Running;
 
 /// The caller's choices.
-#[derive(Clone, Copy)]
-pub(super) struct RestoreOptions {
+pub(super) struct RestoreRequest {
     pub(super) force: bool,
-    pub(super) resume: bool,
+    pub(super) options: Options,
 }
 
-impl RestoreOptions {
-    /// Reads `resume` from the query. The gateway has normalized its value.
-    pub(super) fn new(request: &Request, force: bool) -> Self {
-        Self { force, resume: request.query.get("resume").is_some_and(|value| value == "true") }
+impl RestoreRequest {
+    /// Reads the options from the query. It refuses those that an older leader would ignore.
+    pub(super) fn new(core: &Core, request: &Request, force: bool) -> Result<Self, Error> {
+        let options = Options::from_query(&request.query).map_err(Error::invalid)?;
+        if options.needs_feature_level() {
+            core.require_feature_level(FEATURE_LEVEL, "this option of a restore")?;
+        }
+        Ok(Self { force, options })
     }
+}
+
+/// One restore or preview of a verified backup.
+#[derive(Clone, Copy)]
+pub(super) struct Attempt<'a> {
+    pub(super) running: &'a Running,
+    pub(super) core: &'a Core,
+    pub(super) backup: &'a Verified,
+    pub(super) request: &'a RestoreRequest,
+    pub(super) is_preview: bool,
+    /// The cluster time.
+    pub(super) now_ms: u64,
 }
 
 /// The effects of restoring one backup.
 pub(super) struct RestorePlan {
-    pub(super) pause: Pause,
-    pub(super) undone: UndoneChanges,
+    pub(super) origin: Origin,
     /// Whether the backup is this cluster's.
     pub(super) is_own: bool,
+    pub(super) seal: BackupSeal,
+    pub(super) pause: Pause,
+    /// The file that has the running state. Dropping the plan deletes it.
+    pub(super) kept: Option<ReplacedFile>,
+    /// The backup with the running state merged into it.
+    pub(super) merged: Option<(Arc<BackupCopy>, Merged)>,
+    pub(super) outcome: Outcome,
     pub(super) warnings: Vec<String>,
 }
 
 impl Backups {
-    /// Checks that a verified backup may be restored. Determines which changes it undoes, and
-    /// whether the cluster is paused afterwards.
-    pub(super) async fn plan_restore(
-        &self,
-        running: &Running,
-        core: &Core,
-        backup: &Verified,
-        RestoreOptions { force, resume }: RestoreOptions,
-    ) -> Result<RestorePlan, Error> {
-        if !force {
+    /// Checks that a backup may be restored, and prepares everything that the restore installs.
+    pub(super) async fn plan_restore(&self, attempt: &Attempt<'_>) -> Result<RestorePlan, Error> {
+        let Attempt { running, core, backup, request, .. } = *attempt;
+        if !request.force {
             check_own(backup, running, core)?;
-            if let Some(why) = self.restore_would_seal(running, core, &backup.state).await? {
-                return Err(Error::invalid(format!(
-                    "the backup was refused and nothing changed: restoring it would seal every node, because {why}; configure its seal with `disabled = true` or its static key as `previous_key`, or use -force if you have its unseal or recovery shares"
-                )));
-            }
         }
+        let (manifest, header) = (&backup.manifest, backup.state.header());
+        let origin = Origin {
+            cluster_id: manifest.cluster_id.clone(),
+            epoch: header.epoch.max(1),
+            revision: manifest.index,
+            stamped_ms: header.stamped_ms,
+        };
         // Compare Raft's cluster ID. After restoring another cluster's backup, the barrier has that
         // cluster's ID.
-        let is_own = backup.manifest.cluster_id == hex::encode(running.cluster_id);
-        let backup_ms = backup.state.header().stamped_ms;
-        let (undone, mut warnings) = match is_own {
-            true => tokio::task::block_in_place(|| core.undone_since(backup_ms)),
-            false => Default::default(),
-        };
-        let now_ms = self.base.ports.clock.wall_ms();
-        let mut pause = Pause::load(running.ledger.view().as_ref())?.restored(now_ms);
-        if resume {
-            pause = pause.resumed();
-        } else if !is_own {
-            // Skip the check on a paused cluster: if it was restored, it has its backup's feature
-            // level until the leader raises it.
-            if !pause.is_paused() {
-                core.require_feature_level(
-                    PAUSE_FEATURE_LEVEL,
-                    "a paused restore (without -resume)",
-                )?;
-            }
-            pause = pause.copied(backup_ms, now_ms);
+        let is_own = origin.cluster_id == hex::encode(running.cluster_id);
+        let (seal, pause) = (read_seal(core, &backup.state)?, self.plan_pause(attempt, is_own)?);
+        let (kept, merged, outcome, warnings) = Default::default();
+        let mut plan = RestorePlan { origin, is_own, seal, pause, kept, merged, outcome, warnings };
+        tokio::task::block_in_place(|| self.keep_and_merge(attempt, &mut plan))?;
+        let keeps_seal = plan.merged.as_ref().is_some_and(|(_, it)| it.has_current_seal);
+        if !request.force
+            && !keeps_seal
+            && let Some(why) = self.restore_would_seal(running, &plan.seal).await?
+        {
+            return Err(Error::invalid(format!(
+                "the backup was refused and nothing changed: restoring it would seal every node, because {why}; configure its seal with `disabled = true` or its static key as `previous_key`, use -keep-seal, or use -force if you have its unseal or recovery shares"
+            )));
+        }
+        if let Some((_, merged)) = &mut plan.merged {
+            plan.warnings.append(&mut merged.warnings);
+            plan.outcome.merge = Some(std::mem::take(&mut merged.summary));
         }
         if pause.is_paused() {
-            warnings.push(if pause.is_copy() { COPY } else { STILL_PAUSED }.to_owned());
+            plan.warnings.push(if pause.is_copy() { COPY } else { STILL_PAUSED }.to_owned());
         }
-        Ok(RestorePlan { pause, undone, is_own, warnings })
+        Ok(plan)
     }
 
-    /// Explains why the nodes could not stay unsealed after restoring this state; `None` if they
-    /// could.
+    /// Determines the pause state after the restore.
+    fn plan_pause(&self, attempt: &Attempt<'_>, is_own: bool) -> Result<Pause, Error> {
+        let Attempt { running, core, backup, request, .. } = *attempt;
+        let now_ms = self.base.ports.clock.wall_ms();
+        let pause = Pause::load(running.ledger.view().as_ref())?.restored(now_ms);
+        if request.options.resume {
+            return Ok(pause.resumed());
+        }
+        if is_own {
+            return Ok(pause);
+        }
+        // Skip the check on a paused cluster: if it was restored, it has its backup's feature level
+        // until the leader raises it.
+        if !pause.is_paused() {
+            core.require_feature_level(PAUSE_FEATURE_LEVEL, "a paused restore (without -resume)")?;
+        }
+        Ok(pause.copied(backup.state.header().stamped_ms, now_ms))
+    }
+
+    /// Explains why the nodes could not stay unsealed with a backup's seal; `None` if they could.
     async fn restore_would_seal(
         &self,
         running: &Running,
-        core: &Core,
-        state: &SnapshotReader,
+        backup: &BackupSeal,
     ) -> Result<Option<String>, Error> {
-        let keys = BackupSeal::rows().map(|key| row_record_key(&key.segments, key.flat));
-        let found = tokio::task::block_in_place(|| state.find_values(&keys));
-        let mut found = found.map_err(internal)?;
-        let values: [Bytes; 2] = keys.map(|key| found.remove(&key).unwrap_or_default());
-        let backup = core.barrier().backup_seal(values).map_err(from_barrier)?;
         let current = running.seal_record()?;
         let is_unattended = self.seals.is_automatic() && is_automatic(&current);
         let failed = |error| format!("the configured seals do not open it ({error})");
@@ -114,22 +145,54 @@ impl Backups {
                 Some("it is encrypted with a root key that the nodes do not hold".to_owned())
             }
             Ok(None) if is_unattended => Some("its seal needs key shares".to_owned()),
-            Ok(None) => self.seals.unmask(backup.record).await.err().map(failed),
+            Ok(None) => self.seals.unmask(backup.record.clone()).await.err().map(failed),
         })
     }
 }
 
 impl RestorePlan {
-    /// The pause state, as a row that the restore adds to the backup's.
-    pub(super) fn replacement(&self) -> Replacement {
-        Replacement::new(&Pause::key(), self.pause.encode_to_vec().into())
+    /// The unencrypted rows that describe the cluster, which the restore installs with the data.
+    pub(super) fn cluster_rows(&self, running: &Running) -> Vec<(Key, Bytes)> {
+        let lineage = match &self.merged {
+            Some((_, merged)) => merged.lineage.clone(),
+            None => {
+                let view = running.ledger.view();
+                // Damaged data is a reason to restore.
+                let lineage = Lineage::load(&*view).unwrap_or_default();
+                lineage.restored(view.epoch() + 1, self.origin.clone(), false, None)
+            }
+        };
+        vec![
+            (Pause::key(), self.pause.encode_to_vec().into()),
+            (Lineage::key(), lineage.encode_to_vec().into()),
+        ]
     }
 
-    pub(super) fn into_response(self, revision: u64, epoch: u64) -> Response {
-        let data = json!({"epoch": epoch, "paused": self.pause.is_paused(), "undone": self.undone});
-        let data = Some(data.to_string().into());
-        Response { data, revision, warnings: self.warnings, ..Response::default() }
+    /// Leaves the kept file on this node, because the restore has taken effect, or may have.
+    pub(super) fn retain_file(&mut self, node: &str) {
+        let path = self.kept.take().map(|file| file.path.to_string_lossy().into_owned());
+        self.outcome.replaced_state = path.map(|path| ReplacedState { node: node.into(), path });
     }
+
+    pub(super) fn response(&mut self, revision: u64, epoch: u64) -> Response {
+        (self.outcome.epoch, self.outcome.paused) = (epoch, self.pause.is_paused());
+        let data = Some(json!(self.outcome).to_string().into());
+        Response { data, revision, warnings: self.warnings.clone(), ..Response::default() }
+    }
+}
+
+impl Drop for RestorePlan {
+    fn drop(&mut self) {
+        self.kept.iter().for_each(ReplacedFile::discard);
+    }
+}
+
+/// Reads how a backup is sealed.
+fn read_seal(core: &Core, state: &SnapshotReader) -> Result<BackupSeal, Error> {
+    let keys = BackupSeal::rows().map(|key| row_record_key(&key.segments, key.flat));
+    let mut found = tokio::task::block_in_place(|| state.find_values(&keys)).map_err(internal)?;
+    let values: [Bytes; 2] = keys.map(|key| found.remove(&key).unwrap_or_default());
+    core.barrier().backup_seal(values).map_err(from_barrier)
 }
 
 /// Requires a backup to have this cluster's ID and signature.

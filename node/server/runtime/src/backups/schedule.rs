@@ -179,7 +179,7 @@ impl BackupScheduler {
         // Require room for the archive, for one unpacked copy and for the next Raft snapshot.
         self.backups.require_free_bytes(running.state.live_bytes().saturating_mul(3))?;
         self.backups.flush_history(self.base.core()?.as_ref()).await;
-        let export = self.backups.prepare_export(&running, self.base.core()?.as_ref(), 0);
+        let export = self.backups.prepare_export(&running, self.base.core()?.as_ref(), Some(0));
         let mut writer = super::blocking(export.map_err(with_detail)?).await?;
         tokio::task::block_in_place(|| {
             let mut file = File::create_new(path)?;

@@ -207,6 +207,7 @@ impl Node {
         self.announcer.spawn();
         self.autopilot.spawn();
         self.schedules.spawn();
+        self.backups.spawn();
         self.initializer.spawn_first_start();
         self.housekeeper.spawn();
         self.promoter.spawn();

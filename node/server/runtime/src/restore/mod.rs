@@ -20,8 +20,10 @@ use prost::Message as _;
 
 use crate::errors::{internal, no_space_for_backup};
 
+mod records;
 mod replacement;
 
+pub(crate) use records::Records;
 pub(crate) use replacement::Replacement;
 
 /// Replaces the state of the cluster that `raft` leads, and returns the revision of the commit.
@@ -36,23 +38,43 @@ pub async fn restore(
     id: [u8; 16],
     state: &mut SnapshotReader,
 ) -> Result<u64, Error> {
-    restore_with(raft, ports, id, state, None).await
+    let records = Records::of_backup(state, Replacement::default())?;
+    restore_with(raft, ports, id, records, None).await
 }
 
-/// Like [`restore`], but can add one record to the backup or overwrite one.
+/// Like [`restore`], for any records. With a `term`, it commits only while this node still leads in
+/// that term, so that no other leader can have acknowledged a write meanwhile.
 pub(crate) async fn restore_with(
     raft: &Raft,
     ports: &Ports,
     id: [u8; 16],
-    state: &mut SnapshotReader,
-    replacement: Option<Replacement>,
+    records: Records<'_>,
+    term: Option<u64>,
 ) -> Result<u64, Error> {
+    let may_commit = || term.is_none_or(|term| raft.status().term == term);
+    Restore { propose: &proposer(raft), id, ports }.run(records, may_commit).await
+}
+
+/// Discards the records that an interrupted restore has left staged, which would otherwise prevent
+/// every export until they expire. It begins a restore of `header`, and aborts it.
+pub(crate) async fn discard_staged(
+    raft: &Raft,
+    ports: &Ports,
+    header: &v1::SnapshotHeader,
+) -> Result<(), Error> {
+    let restore = Restore { propose: &proposer(raft), id: ports.random(), ports };
+    let begin = v1::RestoreBegin { restore_id: restore.id(), header: Some(header.clone()) };
+    restore.begin(Kind::RestoreBegin(begin)).await.map_err(unless_unknown)?;
+    restore.abort().await;
+    Ok(())
+}
+
+fn proposer(raft: &Raft) -> impl Fn(v1::Command) -> Proposal + Send + Sync + use<> {
     let raft = raft.clone();
-    let propose = move |command| {
+    move |command| {
         let raft = raft.clone();
         async move { raft.propose(command).await }.boxed()
-    };
-    Restore { propose: &propose, id, ports }.run(state, replacement).await
+    }
 }
 
 struct Restore<'a> {
@@ -68,19 +90,20 @@ type Proposal = BoxFuture<'static, Result<Proposed, ProposeError>>;
 impl Restore<'_> {
     async fn run(
         &self,
-        state: &mut SnapshotReader,
-        replacement: Option<Replacement>,
+        mut records: Records<'_>,
+        may_commit: impl Fn() -> bool,
     ) -> Result<u64, Error> {
-        let header = match &replacement {
-            Some(replacement) => tokio::task::block_in_place(|| replacement.header(state))?,
-            None => state.header().clone(),
-        };
-        let begin = v1::RestoreBegin { restore_id: self.id(), header: Some(header) };
+        let header = Some(records.header.clone());
+        let begin = v1::RestoreBegin { restore_id: self.id(), header };
         let staged = async {
             self.begin(Kind::RestoreBegin(begin)).await?;
-            self.send_chunks(state, replacement).await
+            self.send_chunks(&mut records).await
         };
-        if let Err(error) = staged.await {
+        let staged = staged.await.and_then(|()| match may_commit() {
+            true => Ok(()),
+            false => Err(unchanged("the leader changed")),
+        });
+        if let Err(error) = staged {
             self.abort().await;
             return Err(unless_unknown(error));
         }
@@ -111,19 +134,11 @@ impl Restore<'_> {
 
     /// Proposes the backup's records, with up to [`CHUNKS_IN_FLIGHT_MAX`] chunks in flight. Raft
     /// appends them in the order in which they are queued.
-    async fn send_chunks(
-        &self,
-        state: &mut SnapshotReader,
-        mut replacement: Option<Replacement>,
-    ) -> Result<(), Error> {
+    async fn send_chunks(&self, source: &mut Records<'_>) -> Result<(), Error> {
         let mut chunks = Chunks::new();
         let mut waiting: VecDeque<Proposal> = VecDeque::new();
         loop {
-            let records = tokio::task::block_in_place(|| state.next_chunk());
-            let records = records.map_err(internal)?;
-            let ended = records.is_none();
-            let mut records = records.map(|chunk| chunk.records).unwrap_or_default();
-            Replacement::splice(&mut replacement, &mut records, ended);
+            let (records, ended) = tokio::task::block_in_place(|| source.next_part())?;
             let mut complete = chunks.push(Some(records));
             if ended {
                 complete.extend(chunks.push(None));

@@ -37,7 +37,9 @@ async fn run(
     };
     let mut backup = check(&save(&state(rows), [9; 32])).expect("it is good");
     let restore = Restore { propose: &propose, id: ID, ports: &ports };
-    let outcome = restore.run(&mut backup.state, None).await;
+    let outcome = restore
+        .run(Records::of_backup(&mut backup.state, Replacement::default()).unwrap(), || true)
+        .await;
     let proposed = std::mem::take(&mut *proposed.lock().expect("no panic"));
     (outcome, proposed)
 }

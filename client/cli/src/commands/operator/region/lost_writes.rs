@@ -39,7 +39,18 @@ enum Action {
         #[command(flatten)]
         confirmation: Confirmation,
     },
-    /// End the report's alert, until further lost writes arrive
+    /// Repeat the removals of access that a restore has undone
+    Repeat {
+        /// Do not repeat the removals at or below this path; may be repeated
+        #[arg(long, value_name = "PATH")]
+        except: Vec<String>,
+        #[command(flatten)]
+        confirmation: Confirmation,
+        /// Repeat only the removals at or below these paths, as the report shows them
+        #[arg(value_name = "PATH")]
+        paths: Vec<String>,
+    },
+    /// End the report's alert and its offers, and delete the states that restores have replaced
     Acknowledge {
         /// Acknowledge an incomplete report
         #[arg(long)]
@@ -102,6 +113,12 @@ impl LostWrites {
                 while api.send("purging lost values", &call).await?.data.more {}
                 Output::success(format, &format!("Purged lost values at: {path}"))
             }
+            Some(Action::Repeat { except, confirmation, paths }) => {
+                if paths.is_empty() {
+                    confirmation.ask(context, "Repeat the undone removals of access")?;
+                }
+                Box::pin(super::repeat_removals::run(&api, paths, except, format)).await?
+            }
             Some(Action::Acknowledge { force }) => {
                 let request = AcknowledgeRequest { force: Some(*force) };
                 let call = routes::ACKNOWLEDGE.call(&[], &request);
@@ -113,7 +130,7 @@ impl LostWrites {
 }
 
 /// Reads the report's first page, and adds the findings of all others.
-async fn read_report(api: &Api) -> Result<Report, Failure> {
+pub(super) async fn read_report(api: &Api) -> Result<Report, Failure> {
     let mut all = read_page(api, routes::READ.call(&[], &ReportRequest::default())).await?;
     while let Some(next) = all.next.take().filter(|next| !next.is_empty()) {
         let request = ReportRequest { after: Some(next), limit: None };
@@ -136,7 +153,7 @@ async fn read_values(api: &Api) -> Result<Vec<LostValue>, Failure> {
     }
 }
 
-async fn read_page<T: ResponseData>(api: &Api, call: Call<T>) -> Result<T, Failure> {
+pub(super) async fn read_page<T: ResponseData>(api: &Api, call: Call<T>) -> Result<T, Failure> {
     Ok(api.find(&call).await?.ok_or_else(|| Failure::no_value(&call.path))?.data)
 }
 
@@ -160,6 +177,10 @@ fn report(Report { reports, findings, writes, complete, incomplete, .. }: &Repor
         true => "No node has reported since a forced promotion.\n".to_owned(),
         false => output::table(&titles, &Vec::from_iter(reports.iter().map(row))),
     }];
+    parts.extend(reports.iter().filter_map(|it| {
+        let (node, path) = (text(&it.node), text(it.replaced_state.as_ref()?));
+        Some(format!("The state that a restore replaced is kept on {node}: {path}\n"))
+    }));
     parts.extend(findings.iter().map(paragraph));
     // Only a complete report has findings for all storage keys. Older servers have no findings.
     if !writes.is_empty() && (findings.is_empty() || !complete) {
@@ -185,7 +206,7 @@ fn report(Report { reports, findings, writes, complete, incomplete, .. }: &Repor
     Output::new(parts.join("\n")).with_notes(&String::from_iter(warnings))
 }
 
-fn paragraph(finding: &Finding) -> String {
+pub(super) fn paragraph(finding: &Finding) -> String {
     let object = text(format!("{}{}", finding.namespace, finding.object));
     let (severity, status) = (text(finding.severity), text(finding.status).replace('_', " "));
     let lines = [&finding.consequence, &finding.error, &finding.command].into_iter();

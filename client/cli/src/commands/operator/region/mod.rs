@@ -4,6 +4,7 @@ mod lost_value;
 mod lost_writes;
 mod prefer;
 mod promote;
+mod repeat_removals;
 mod split;
 mod status;
 mod switch;

@@ -69,14 +69,13 @@ pub(crate) fn adopt_lost_value(
     cx: &mut AreaContext<'_>,
     lost: &mut LostRow<'_>,
 ) -> Result<bool, Error> {
-    let has_home = cx.tx.namespace() == cx.namespace
-        && (cx.mount.is_some() || cx.row.mount == MountId::CORE);
+    let has_home =
+        cx.tx.namespace() == cx.namespace && (cx.mount.is_some() || cx.row.mount == MountId::CORE);
     if !has_home || first_name(cx.row) != lost_value::DIRECTORY {
         return Ok(false);
     }
-    let is_container = |it: LostValue| {
-        cx.mount.is_none() && Kind::of(&it.kind).container().is_some()
-    };
+    let is_container =
+        |it: LostValue| cx.mount.is_none() && Kind::of(&it.kind).container().is_some();
     if lost.fate == Fate::Absent
         && !lost.decode()?.is_some_and(is_container)
         && let Some(value) = lost.value.clone()
@@ -106,7 +105,12 @@ impl<'a> Copier<'a> {
         sides.walk(Side::Old, namespace, directory, &mut |tx, row| self.add(namespace, tx, row))
     }
 
-    fn add(&mut self, namespace: NamespaceId, old: &mut Transaction, row: &Path) -> Result<(), Error> {
+    fn add(
+        &mut self,
+        namespace: NamespaceId,
+        old: &mut Transaction,
+        row: &Path,
+    ) -> Result<(), Error> {
         let Some(stored) = old.get(row).map_err(from_barrier)? else { return Ok(()) };
         let bytes = stored.value.len() + ROW_OVERHEAD_BYTES;
         if namespace != self.namespace || self.bytes + bytes > BATCH_BYTES {
@@ -125,7 +129,9 @@ impl<'a> Copier<'a> {
         }
         block_on(update(&self.restored.barrier, |tx, _| {
             self.restored.enter(tx, self.namespace)?;
-            batch.iter().try_for_each(|(row, value)| tx.put(row, value.clone()).map_err(from_barrier))
+            batch
+                .iter()
+                .try_for_each(|(row, value)| tx.put(row, value.clone()).map_err(from_barrier))
         }))
     }
 }

@@ -117,10 +117,7 @@ pub async fn report_undone_rekey(restored: &Kernel) -> Result<(), Error> {
 ///
 /// # Errors
 /// As a read.
-pub fn summarize(
-    restored: &Kernel,
-    mut repaired: impl FnMut(&[u8], &str),
-) -> Result<Merge, Error> {
+pub fn summarize(restored: &Kernel, mut repaired: impl FnMut(&[u8], &str)) -> Result<Merge, Error> {
     let (mut merge, mut after) = (Merge::default(), Some("0-".to_owned()));
     while let Some(cursor) = after {
         let tx = &mut restored.transaction();

@@ -222,7 +222,8 @@ fn park_mount(
     let base = old.base(MOUNTS)?.and_then(|it| MountList::decode(it).ok()).unwrap_or_default();
     // The state that a restore replaces may have parked it already.
     let was_parked = old.rows().load(&marker.segments.join("/"))? == Some(true);
-    let is_new = (was_parked || old.is_lost(MOUNTS)?) && base.mounts.iter().all(|it| it.id != mount.id);
+    let is_new =
+        (was_parked || old.is_lost(MOUNTS)?) && base.mounts.iter().all(|it| it.id != mount.id);
     if !is_new || parked.is_some() || !begin_parking(cx.tx, &mount.id, &marker)? {
         return Ok(false);
     }

@@ -10,7 +10,7 @@ use conclave_core::history::Flush;
 use conclave_core::testing::{Bench, parsed_or_null};
 use conclave_core::{
     Client, ClientRequest, Core, CoreParts, EngineRegistry, Error, ErrorCode, NoAuditSinks,
-    Operation, Pause, Wrap, WrapFormat,
+    Operation, Wrap, WrapFormat,
 };
 use conclave_engines::{Cubbyhole, Kv};
 use conclave_kernel::testing::finish;
@@ -69,9 +69,9 @@ pub(super) struct Cluster {
 }
 
 pub(super) struct Backup {
-    restore: Box<dyn FnOnce()>,
-    /// The cluster time of its last write.
-    stamped_ms: u64,
+    pub(super) state: conclave_core::testing::Backup,
+    /// Its last revision.
+    pub(super) revision: u64,
 }
 
 impl Cluster {
@@ -179,22 +179,7 @@ impl Cluster {
     }
 
     pub(super) fn back_up(&self) -> Backup {
-        let stamped_ms = self.bench.transaction().view().stamped_ms();
-        Backup { restore: Box::new(self.bench.ledger.back_up()), stamped_ms }
-    }
-
-    /// Restores a backup in a new epoch, with the steps of the runtime's `restore_as_leader`.
-    /// Returns what the operator is told.
-    pub(super) fn restore(&self, backup: Backup) -> Value {
-        let (core, ledger) = (&self.bench.core, self.bench.barrier.ledger());
-        let (undone, mut warnings) = core.undone_since(backup.stamped_ms);
-        let pause = Pause::load(ledger.view().as_ref()).unwrap().restored(core.kernel().wall_ms());
-        let rollback = finish(core.prepare_rollback(backup.stamped_ms));
-        (backup.restore)();
-        finish(pause.store(ledger.as_ref(), ledger.view().as_ref())).unwrap();
-        warnings.extend(finish(core.finish_rollback(rollback)));
-        self.bench.maintain(1);
-        json!({"undone": undone, "warnings": warnings})
+        Backup { state: self.bench.back_up(), revision: self.bench.ledger.revision() }
     }
 
     /// Returns an independent cluster with the current state and the same external systems.

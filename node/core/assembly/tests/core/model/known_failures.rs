@@ -20,39 +20,6 @@ struct KnownFailure {
 
 const KNOWN_FAILURES: &[KnownFailure] = &[
     KnownFailure {
-        fault: "a restore brings back revoked tokens and secret IDs, and does not name them",
-        property: "what was revoked stays revoked or is reported",
-        cause: "a credential was revoked since the restored backup",
-        steps: &[
-            ("back up", 7269793384036646321),
-            ("revoke a token", 5606331334557012293),
-            ("restore a backup", 14920164316631262946),
-        ],
-    },
-    KnownFailure {
-        fault: "a restore gives a person their roles back, and does not name them",
-        property: "what was revoked stays revoked or is reported",
-        cause: "a role was taken away since the restored backup",
-        steps: &[
-            ("create a project", 12972322859601293237),
-            ("back up", 9497106005042301746),
-            ("take the roles away", 15157387959794875232),
-            ("restore a backup", 16316605568895661794),
-        ],
-    },
-    KnownFailure {
-        fault: "a restore resumes the sync of a removed source, and does not name it",
-        property: "what was revoked stays revoked or is reported",
-        cause: "a sync source was removed since the restored backup",
-        steps: &[
-            ("connect the destinations", 9551466366684096065),
-            ("add a sync source", 14689559246975337764),
-            ("back up", 9917967088786578986),
-            ("remove a sync source", 17422413948388178002),
-            ("restore a backup", 16303146562630488975),
-        ],
-    },
-    KnownFailure {
         fault: "taking a role away neither ends nor names the unopened links made with it",
         property: "what was revoked stays revoked or is reported",
         cause: "a link was made with a role that is now taken away",
@@ -63,49 +30,12 @@ const KNOWN_FAILURES: &[KnownFailure] = &[
         ],
     },
     KnownFailure {
-        fault: "a restore does not list a certificate whose revocation a repair has applied since",
-        property: "what was revoked stays revoked or is reported",
-        cause: "a repair repeated the certificate's revocation since the restored backup",
-        steps: &[
-            ("fork", 11576290774105226734),
-            ("revoke a certificate by CRL", 16990774070717136460),
-            ("promote the replica", 5155372279804472476),
-            ("back up", 10672939030128802187),
-            ("repair the lost writes", 11499135684442450474),
-            ("restore a backup", 4720067350331871517),
-        ],
-    },
-    KnownFailure {
-        fault: "a restore discards newer versions of secrets, and neither keeps nor names them",
-        property: "nothing acknowledged is lost without a record",
-        cause: "a secret was written since the restored backup",
-        steps: &[
-            ("back up", 10500956029884828248),
-            ("copy or move a secret", 4637355966317628910),
-            ("restore a backup", 8173841051449006996),
-        ],
-    },
-    KnownFailure {
         fault: "one start with a clock that is a year ahead empties the trash",
         property: "nothing acknowledged is lost without a record",
         cause: "a start with a clock that is far ahead",
         steps: &[
             ("delete an object", 4411251577144231156),
             ("start with a wrong clock", 683497708974928563),
-        ],
-    },
-    KnownFailure {
-        fault: "a restore discards newer blocks, and the sync sends their secrets at once",
-        property: "a blocked value reaches no destination",
-        cause: "the block was set since the restored backup",
-        steps: &[
-            ("connect the destinations", 4858346938567488470),
-            ("add a sync source", 2083748409961938255),
-            ("copy or move a secret", 701203906560909489),
-            ("back up", 2486182920100414929),
-            ("block a path", 15951957225682581722),
-            ("restore a backup", 15907158501467697570),
-            ("let the sync run", 14706040488133308329),
         ],
     },
     KnownFailure {

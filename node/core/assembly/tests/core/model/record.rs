@@ -123,8 +123,6 @@ pub(super) struct Record {
     /// The credentials whose creation or unwrapping a restore or promotion has discarded.
     pub(super) discarded: BTreeSet<Id>,
     pub(super) acknowledged: Acknowledged,
-    /// The revocations that a promotion lost and its repair repeated.
-    pub(super) repaired: BTreeSet<Revocation>,
     /// The passwords of the synced copies whose sources a restore or promotion has moved back.
     pub(super) newer_copies: BTreeMap<(Namespace, String), Vec<Password>>,
 }

@@ -1,9 +1,11 @@
 //! Backups, promotions and wrong clocks: whatever moves the cluster through time.
 
 use conclave_core::history::Flush;
+use conclave_kernel::testing::finish;
+use serde_json::{Value, json};
 
 use super::{credentials, operations, trash};
-use crate::model::cluster::{DAY_MS, delete, items};
+use crate::model::cluster::{DAY_MS, delete, items, post};
 use crate::model::properties::{blocks, losses, repair, revocations};
 use crate::model::timeline::Checkpoint;
 use crate::model::world::World;
@@ -27,13 +29,62 @@ pub(super) fn restore(world: &mut World) -> Option<()> {
     }
     // A replica that was cut off catches up.
     world.past.replica = None;
+    world.cluster.flush(Flush::Now);
+    if world.dice.one_in(4) {
+        world.note("the leader is killed before the commit");
+        world.cluster.bench.preview_restore(&backup.state, &[("repeat_removals", "true")]).unwrap();
+        world.cluster.restart();
+        revocations::check(world);
+    }
     let lost = checkpoint.rewind(world);
-    let output = world.cluster.restore(backup);
-    world.note(&format!("the restore returns {output}"));
-    revocations::check_restore(world, &lost, &output);
-    losses::check_restore(world, &lost, &output);
-    blocks::after_restore(world, &lost);
+    let repeats_at_once = world.dice.one_in(3);
+    let query = [("repeat_removals", if repeats_at_once { "true" } else { "false" })];
+    let outcome = world.cluster.bench.restore_with(backup.state, &query).unwrap();
+    world.note(&format!("the restore with {query:?} warns of {}", outcome["warnings"]));
+    if world.dice.one_in(2) {
+        world.note("the leader is killed after the commit");
+        world.cluster.restart();
+    }
+    world.cluster.bench.maintain(1);
+    blocks::after_repair(world, &lost);
+    let undone = revocations::undone(world, &lost.revocations);
+    world.events.extend(lost.revocations.iter().map(|_| "a revocation since a restored backup"));
+    world.events.extend(lost.writes.iter().map(|_| "a write since a restored backup"));
+    world.events.extend(lost.leases.iter().map(|_| "a lease since a restored backup"));
+    if !repeats_at_once && world.dice.one_in(2) {
+        repeat_removals(world);
+    }
+    let report = latest_findings(world)?;
+    revocations::check_repair(world, &lost, &undone, &report);
+    losses::check_repair(world, &lost, &report);
+    // An unacknowledged report must outlive the next restore.
+    if world.dice.one_in(2) {
+        world.operate(delete(LOST_WRITES));
+    }
     revocations::check(world)
+}
+
+/// Accepts the offers of a restore, and kills the leader while it applies them.
+fn repeat_removals(world: &mut World) {
+    let before = repair::Access::probe(world);
+    world.note("the removals are repeated");
+    world.operate(post(format!("{LOST_WRITES}/repeat"), json!({})));
+    finish(world.cluster.bench.core.repair_lost_writes()).unwrap();
+    world.cluster.restart();
+    world.cluster.bench.lost_writes();
+    before.check_after_repair(world);
+}
+
+/// Reads the report, without the findings of earlier epochs, which could pass for this one's.
+fn latest_findings(world: &mut World) -> Option<Value> {
+    let mut report = world.cluster.inspect(&format!("{LOST_WRITES}?limit=1000"))?;
+    let epoch = world.cluster.bench.transaction().view().epoch();
+    report["findings"].as_array_mut()?.retain(|it| it["epoch"] == epoch);
+    for it in items(&report["findings"]) {
+        let fields = ["status", "namespace", "object", "consequence"];
+        world.note(&fields.map(|field| it[field].to_string()).join(" "));
+    }
+    Some(report)
 }
 
 /// Cuts a replica off. The steps up to its promotion write to the old side of the fork.
@@ -47,10 +98,10 @@ pub(super) fn fork(world: &mut World) -> Option<()> {
 pub(super) fn promote(world: &mut World) -> Option<()> {
     let (replica, checkpoint) = world.past.replica.take()?;
     let lost = checkpoint.rewind(world);
+    // The record can go back only to its own past.
+    world.past.backups.retain(|_, (backup, _)| backup.revision <= replica.bench.ledger.revision());
     let promoted = replica.promote(&world.cluster);
     world.past.old = Some((std::mem::replace(&mut world.cluster, promoted), lost));
-    // The test ledger restores only its own backups.
-    world.past.backups.clear();
     revocations::check(world)
 }
 
@@ -64,11 +115,7 @@ pub(super) fn repair(world: &mut World) -> Option<()> {
     world.cluster.bench.tend();
     world.cluster.bench.lost_writes();
     before.check_after_repair(world);
-    let report = world.cluster.inspect(&format!("{LOST_WRITES}?limit=1000"))?;
-    for it in items(&report["findings"]) {
-        let fields = ["status", "namespace", "object", "consequence"];
-        world.note(&fields.map(|field| it[field].to_string()).join(" "));
-    }
+    let report = latest_findings(world)?;
     if report["complete"] != true {
         world.note(&format!("the report is incomplete: {}", report["incomplete"]));
         world.past.old = Some((old, lost));
@@ -77,7 +124,6 @@ pub(super) fn repair(world: &mut World) -> Option<()> {
     revocations::check_repair(world, &lost, &undone, &report);
     losses::check_repair(world, &lost, &report);
     blocks::after_repair(world, &lost);
-    // Otherwise these findings could pass for those of the next promotion.
     world.operate(delete(LOST_WRITES));
     revocations::check(world)
 }

@@ -82,12 +82,7 @@ pub(crate) fn after_step(world: &mut World) {
     }
 }
 
-pub(crate) fn after_restore(world: &mut World, lost: &Lost) {
-    let cause = Some("the block was set since the restored backup");
-    world.record.acknowledged.blocks.extend(lost.blocks.iter().map(|it| Block { cause, ..*it }));
-}
-
-/// Applies the old cluster's blocks again. Until its node returned, the cluster could not know them.
+/// Applies the old cluster's blocks again. A promoted cluster cannot know them until a node returns.
 pub(crate) fn after_repair(world: &mut World, lost: &Lost) {
     world.events.extend(lost.blocks.iter().map(|_| "a block that a promotion lost"));
     world.record.acknowledged.blocks.extend(&lost.blocks);

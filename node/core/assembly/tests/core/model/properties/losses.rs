@@ -13,24 +13,6 @@ use crate::model::world::World;
 
 const RECORDED: &str = "nothing acknowledged is lost without a record";
 
-/// Requires that the output of a restore names each secret and lease that the restore discards.
-pub(crate) fn check_restore(world: &mut World, lost: &Lost, output: &Value) {
-    let output = output.to_string();
-    for write in &lost.writes {
-        world.events.push("a write since a restored backup");
-        if !secrets::has(world, write) && !output.replace("-moved", "").contains(&path(write)) {
-            let cause = Some("a secret was written since the restored backup");
-            world.violate_after(cause, RECORDED, format!("a version of {} is gone", path(write)));
-        }
-    }
-    for lease in &lost.leases {
-        world.events.push("a lease since a restored backup");
-        if !lease.is_named_in(&output) {
-            world.violate(RECORDED, format!("the account of {} has no lease", lease.name));
-        }
-    }
-}
-
 /// Requires that a repair has a finding about each lost secret, or about its mount or namespace,
 /// and that it adopts, revokes or reports each lost lease.
 pub(crate) fn check_repair(world: &mut World, lost: &Lost, report: &Value) {

@@ -30,27 +30,6 @@ pub(crate) fn undone(world: &mut World, revocations: &BTreeSet<Revocation>) -> V
     world.on_copy(|world| revocations.iter().copied().filter(|it| is_undone(world, *it)).collect())
 }
 
-/// Requires that the output of a restore names each revocation that the restore has undone.
-pub(crate) fn check_restore(world: &mut World, lost: &Lost, output: &Value) {
-    world.events.extend(lost.revocations.iter().map(|_| "a revocation since a restored backup"));
-    for revocation in undone(world, &lost.revocations) {
-        let cause = match revocation {
-            _ if is_named(world, revocation, &output.to_string()) => continue,
-            Revocation::Roles => Some("a role was taken away since the restored backup"),
-            Revocation::Source(..) => Some("a sync source was removed since the restored backup"),
-            Revocation::Credential(id) if world.record.credential(id).kind == Kind::Certificate => {
-                let cause =
-                    "a repair repeated the certificate's revocation since the restored backup";
-                world.record.repaired.contains(&revocation).then_some(cause)
-            }
-            // A restore does refuse newer tokens.
-            Revocation::Credential(id) => (!lost.credentials.contains(&id))
-                .then_some("a credential was revoked since the restored backup"),
-        };
-        world.violate_after(cause, STAYS, describe(world, revocation));
-    }
-}
-
 /// Requires that a repair repeats each lost revocation, or has an open finding about it. `before`
 /// has those that were undone before the repair.
 pub(crate) fn check_repair(world: &mut World, lost: &Lost, before: &[Revocation], report: &Value) {
@@ -63,11 +42,10 @@ pub(crate) fn check_repair(world: &mut World, lost: &Lost, before: &[Revocation]
             continue;
         }
         if after.contains(&revocation) {
-            world.violate_after(None, STAYS, describe(world, revocation));
+            world.violate(STAYS, describe(world, revocation));
             continue;
         }
         world.record.acknowledged.revocations.insert(revocation);
-        world.record.repaired.insert(revocation);
         if before.contains(&revocation) {
             world.events.push("a lost revocation that a repair repeats");
         }

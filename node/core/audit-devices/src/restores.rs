@@ -6,11 +6,10 @@
 
 use conclave_audit::internal::{Restore, enter_epoch, record_restore};
 use conclave_audit::{Device, Head};
-use conclave_barrier::Transaction;
 use conclave_barrier::ledger::LedgerView;
-use conclave_records::{errors, rows};
+use conclave_records::errors;
 
-use crate::anchors::{Anchor, DeviceAnchors, NodeAnchors, read_anchors};
+use crate::anchors::{Anchor, DeviceAnchors, NodeAnchors};
 use crate::{AuditDevices, Error};
 
 /// The running cluster, which tells its own anchors from inherited ones.
@@ -84,10 +83,4 @@ impl Cluster {
         let found = node.devices.iter().find(|it| it.id == id && self.owns(it) == are_own);
         found.map_or(&[], |device| &device.anchors)
     }
-}
-
-/// Copies the anchors of the state that a restore in place replaces to the restored state.
-pub fn keep_anchors(replaced: &mut Transaction, restored: &mut Transaction) -> Result<(), Error> {
-    let nodes = read_anchors(replaced)?;
-    nodes.iter().try_for_each(|node| rows::write(restored, &rows::audit_anchors(&node.node), node))
 }

@@ -1,10 +1,12 @@
 //! What describes the cluster rather than its data, and so outlives a restore in place.
 
+use conclave_kernel::audit_devices::read_anchors;
 use conclave_kernel::feature_level::FEATURE_LEVEL_RECORD;
 use conclave_kernel::internal::safeguards;
 use conclave_kernel::transaction::update;
-use conclave_kernel::{Error, Kernel, cluster_secrets};
+use conclave_kernel::{Error, Kernel, cluster_secrets, rows};
 use conclave_lost_writes::internal::block_on;
+use conclave_sys_api::internal::discard_used_responses;
 
 /// The cluster secrets that keep their current values.
 const CLUSTER_SECRETS: &[&str] = &[FEATURE_LEVEL_RECORD, safeguards::RECORD];
@@ -13,7 +15,7 @@ const CLUSTER_SECRETS: &[&str] = &[FEATURE_LEVEL_RECORD, safeguards::RECORD];
 type Step = fn(replaced: &Kernel, restored: &Kernel) -> Result<Vec<String>, Error>;
 
 /// An asynchronous step runs under [`block_on`].
-const STEPS: &[Step] = &[];
+const STEPS: &[Step] = &[audit_anchors, rekey_responses];
 
 /// Copies the [`CLUSTER_SECRETS`]. It runs before the repair, which depends on them.
 pub(super) fn settings(replaced: &Kernel, restored: &Kernel) -> Result<(), Error> {
@@ -31,4 +33,19 @@ pub(super) fn settings(replaced: &Kernel, restored: &Kernel) -> Result<(), Error
 pub(super) fn the_rest(replaced: &Kernel, restored: &Kernel) -> Result<Vec<String>, Error> {
     let warnings = STEPS.iter().map(|step| step(replaced, restored));
     Ok(warnings.collect::<Result<Vec<_>, _>>()?.concat())
+}
+
+/// Keeps the anchors of the audit logs. With the backup's, a change to later records would pass.
+fn audit_anchors(replaced: &Kernel, restored: &Kernel) -> Result<Vec<String>, Error> {
+    for node in read_anchors(&mut replaced.transaction())? {
+        let row = rows::audit_anchors(&node.node);
+        block_on(update(&restored.barrier, |tx, _| rows::write(tx, &row, &node)))?;
+    }
+    Ok(Vec::new())
+}
+
+/// Deletes the responses of namespace rekeys whose shares have been used since the backup.
+fn rekey_responses(replaced: &Kernel, restored: &Kernel) -> Result<Vec<String>, Error> {
+    block_on(update(&restored.barrier, |tx, _| discard_used_responses(replaced, tx)))?;
+    Ok(Vec::new())
 }

@@ -15,9 +15,10 @@ fn a_restore_in_place_is_recorded_once_and_relaxes_no_anchor() {
     let (bench, node) = node();
     serve(&node, &bench, 1);
     let (stale, before) = (node.core.audit_heads(), log(&node));
+    let backup = bench.back_up();
     serve(&node, &bench, 1);
     let newest = node.core.audit_heads()[0].head;
-    bench.ledger.restore();
+    bench.restore(backup);
     assert!(node.executor.run(node.core.anchor_audit("node-1", &stale)).is_err());
     serve(&node, &bench, 2);
     let known = anchors(&node, &bench).remove(0);

@@ -106,6 +106,7 @@ fn a_lost_rekey_response_can_be_fetched_until_its_shares_are_used() {
         let new = fetch();
         assert_invalid(submit("verify", &old[0], nonce));
         assert!(is_kept() && fetch() == new);
+        let backup = bench.back_up();
         match first_use {
             "unseal" => assert_eq!(post("/unseal", json!({"key": new})).unwrap()["sealed"], false),
             "verify" => assert_eq!(submit("verify", &new, nonce).unwrap()["complete"], true),
@@ -116,6 +117,8 @@ fn a_lost_rekey_response_can_be_fetched_until_its_shares_are_used() {
             }
         }
         assert!(!is_kept(), "{first_use}");
+        bench.restore(backup);
+        assert!(!is_kept(), "after a restore");
         assert_invalid(submit("update", &old[0], nonce));
     }
 }

@@ -55,6 +55,7 @@ const PROGRAMS: &[(&[&str], Package)] = &[
     (&["mount"], Package::Debian("mount")),
     (&["curl"], Package::Debian("curl")),
     (&["strace"], Package::Debian("strace")),
+    (&["faketime"], Package::Debian("faketime")),
     (&["readelf"], Package::Debian("binutils")),
     (&["actionlint"], Package::Conda("actionlint")),
     (&["mdbook"], Package::Conda("mdbook")),

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
+use conclave_ports::internal::{ClockHold, GRACE_MS};
 use conclave_raft::{ProposeError, ReadError, Readiness};
 
 use crate::support::{Cluster, HEARTBEAT, put, simulate};
@@ -24,6 +26,21 @@ async fn assert_true_time(cluster: &Cluster, id: u64) {
     let (cluster_ms, true_ms) = times(cluster, id).await;
     assert!(cluster_ms <= true_ms, "{cluster_ms} is after {true_ms}");
     assert!(cluster_ms + LAG_MS_MAX >= true_ms, "{cluster_ms} is long before {true_ms}");
+}
+
+/// The hold that node `id` has applied once it can serve a read.
+async fn hold(cluster: &Cluster, id: u64) -> Option<ClockHold> {
+    times(cluster, id).await;
+    let key = ClockHold::KEY.map(Bytes::from_static);
+    let row = cluster.nodes[&id].state.view().get_at(&key, true).expect("a readable state")?;
+    ClockHold::decode(&row.value)
+}
+
+async fn restart_with_skew(cluster: &mut Cluster, skew_ms: i64) -> u64 {
+    cluster.stop_all().await;
+    (1..=3).for_each(|id| cluster.skew(id, skew_ms));
+    start_all(cluster).await;
+    cluster.leader().await
 }
 
 async fn start_all(cluster: &mut Cluster) {
@@ -190,5 +207,80 @@ fn a_single_voter_uses_its_own_clock() {
         cluster.start(1).await.set_readiness(Readiness::Ready);
         cluster.leader().await;
         assert_true_time(&cluster, 1).await;
+    });
+}
+
+#[test]
+fn a_far_jump_starts_a_hold_that_further_steps_do_not_use_up() {
+    simulate(254, async |mut cluster| {
+        cluster.form(3).await;
+        cluster.write("a", "1").await;
+        let leader = restart_with_skew(&mut cluster, DAY_MS / 2).await;
+        assert_eq!(hold(&cluster, leader).await, None);
+        cluster.write("a", "2").await;
+        let trusted_ms = cluster.nodes[&leader].state.view().stamped_ms();
+        for days in [365, 730, 0] {
+            let leader = restart_with_skew(&mut cluster, days * DAY_MS).await;
+            let follower = 1 + leader % 3;
+            let hold = hold(&cluster, follower).await.expect("the time comes with the hold");
+            let (now_ms, _) = times(&cluster, follower).await;
+            assert!(hold.trusted_ms.abs_diff(trusted_ms) < 1_000);
+            assert!(hold.ends_ms.abs_diff(now_ms + GRACE_MS) < 10_000, "{days}: {hold:?}");
+        }
+    });
+}
+
+#[test]
+fn the_time_catches_up_with_a_majority_of_clocks() {
+    simulate(255, async |mut cluster| {
+        cluster.form(3).await;
+        cluster.write("a", "1").await;
+        let leader = cluster.leader().await;
+        for (skew_ms, is_held) in [(DAY_MS / 12, false), (3 * DAY_MS, true)] {
+            (1..=3).filter(|id| *id != leader).for_each(|id| cluster.skew(id, skew_ms));
+            cluster.sleep(LONG_WAIT).await;
+            let (cluster_ms, true_ms) = times(&cluster, leader).await;
+            assert!(cluster_ms.abs_diff(true_ms + skew_ms.unsigned_abs()) < 100);
+            assert_eq!(hold(&cluster, leader).await.is_some(), is_held);
+        }
+    });
+}
+
+#[test]
+fn an_idle_leader_stamps_the_time() {
+    simulate(256, async |mut cluster| {
+        cluster.form(1).await;
+        cluster.write("a", "1").await;
+        let before_ms = cluster.nodes[&1].state.view().stamped_ms();
+        cluster.sleep(HOUR + LONG_WAIT).await;
+        assert!(cluster.nodes[&1].state.view().stamped_ms() >= before_ms + HOUR_MS);
+    });
+}
+
+#[test]
+fn a_set_back_survives_a_failover_a_snapshot_and_a_restart() {
+    simulate(257, async |mut cluster| {
+        cluster.form(3).await;
+        cluster.write("a", "1").await;
+        let leader = restart_with_skew(&mut cluster, 365 * DAY_MS).await;
+        cluster.write("a", "2").await;
+        let (raft, clock) = (cluster.raft(leader), cluster.ports.clock.clone());
+        cluster.skew(leader, 0);
+        let alone = raft.set_time_back(put("a", "3"), clock.wall_ms()).await;
+        assert!(matches!(alone, Err(ProposeError::Invalid(_))), "{alone:?}");
+        (1..=3).for_each(|id| cluster.skew(id, 0));
+        raft.set_time_back(put("a", "3"), clock.wall_ms()).await.expect("the clocks agree");
+        drop(raft);
+        cluster.stop(leader).await;
+        for restarts in [false, true] {
+            let leader = cluster.leader().await;
+            cluster.raft(leader).trigger_snapshot().await;
+            cluster.sleep(HEARTBEAT * 5).await;
+            let leader = if restarts { restart_with_skew(&mut cluster, 0).await } else { leader };
+            cluster.write("a", "4").await;
+            let stamped_ms = cluster.nodes[&leader].state.view().stamped_ms();
+            assert!(stamped_ms.abs_diff(clock.wall_ms()) < 1_000);
+            assert!(times(&cluster, leader).await.0.abs_diff(clock.wall_ms()) < 1_000);
+        }
     });
 }

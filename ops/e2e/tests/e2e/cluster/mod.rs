@@ -2,6 +2,7 @@
 
 mod autopilot;
 mod backups;
+mod clock;
 mod deployment;
 mod first_start;
 mod readiness;

@@ -171,7 +171,7 @@ impl Cluster {
 
     /// How far the wall clock is behind the cluster time.
     pub(super) fn clock_lag_ms(&self) -> u64 {
-        self.bench.world.wall_behind_ms.load(Ordering::Relaxed)
+        self.bench.now_ms() - self.bench.ports.clock.wall_ms()
     }
 
     pub(super) fn set_clock_lag_ms(&self, lag_ms: u64) {

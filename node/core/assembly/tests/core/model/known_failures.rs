@@ -30,15 +30,6 @@ const KNOWN_FAILURES: &[KnownFailure] = &[
         ],
     },
     KnownFailure {
-        fault: "one start with a clock that is a year ahead empties the trash",
-        property: "nothing acknowledged is lost without a record",
-        cause: "a start with a clock that is far ahead",
-        steps: &[
-            ("delete an object", 4411251577144231156),
-            ("start with a wrong clock", 683497708974928563),
-        ],
-    },
-    KnownFailure {
         fault: "a block stays at the old path when its secret is moved",
         property: "a blocked value reaches no destination",
         cause: "a blocked secret was moved",

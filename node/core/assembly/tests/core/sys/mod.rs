@@ -2,6 +2,7 @@
 
 mod authorization;
 mod ceremonies;
+mod clock;
 mod cluster;
 mod cors;
 mod mounts;

@@ -121,6 +121,8 @@ pub(super) const PRODUCT: &[Action] = &[
     REPAIR,
     action("start with a wrong clock", 20, 2, recovery::start_with_wrong_clock),
     action("step the clock", 20, 2, recovery::step_clock),
+    action("confirm the time", 30, 1, recovery::confirm_time),
+    action("set the time back", 50, 2, recovery::set_time_back),
 ];
 
 /// The steps before and after the random ones.

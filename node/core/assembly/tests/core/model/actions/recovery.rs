@@ -1,5 +1,6 @@
 //! Backups, promotions and wrong clocks: whatever moves the cluster through time.
 
+use conclave_barrier::ledger::LedgerError;
 use conclave_core::history::Flush;
 use conclave_kernel::testing::finish;
 use serde_json::{Value, json};
@@ -130,28 +131,63 @@ pub(super) fn repair(world: &mut World) -> Option<()> {
 
 /// Starts the node once with a clock that is ahead, and then with the right one.
 pub(super) fn start_with_wrong_clock(world: &mut World) -> Option<()> {
-    let ahead_ms = world.dice.pick(&[DAY_MS / 12, 365 * DAY_MS]);
+    let ahead_ms = world.dice.pick(&[DAY_MS / 12, 365 * DAY_MS, 365 * DAY_MS]).cast_signed();
     if losses::trash(world).is_empty() {
         trash::delete_object(world);
     }
     let before = losses::trash(world);
-    world.note(&format!("the clock is {} h ahead", ahead_ms * 24 / DAY_MS));
+    world.note(&format!("the clock is {} h ahead", ahead_ms / 3_600_000));
     world.cluster.flush(Flush::Last);
-    world.cluster.bench.advance_clock_ms(ahead_ms);
+    world.cluster.bench.step_wall_clock_ms(ahead_ms);
     world.cluster.restart();
     world.cluster.maintain();
-    // The cluster time never goes back, so it stays ahead of the corrected clock.
-    world.cluster.set_clock_lag_ms(world.cluster.clock_lag_ms() + ahead_ms);
+    // The cluster time stays ahead of the corrected clock.
+    world.cluster.bench.step_wall_clock_ms(-ahead_ms);
     operations::restart(world);
-    losses::check_wrong_clock(world, &before, ahead_ms);
+    world.cluster.maintain();
+    losses::check_wrong_clock(world, &before);
+    if world.dice.one_in(2) {
+        set_time_back(world);
+    }
     revocations::check(world)
 }
 
-/// Sets the running node's wall clock two hours back, or forward again.
+/// Sets the running node's wall clock two hours back or forward.
 pub(super) fn step_clock(world: &mut World) -> Option<()> {
-    let (lag_ms, step_ms) = (world.cluster.clock_lag_ms(), DAY_MS / 12);
-    let is_forward = world.dice.one_in(2) && lag_ms >= step_ms;
-    world.note(if is_forward { "forward" } else { "back" });
-    world.cluster.set_clock_lag_ms(if is_forward { lag_ms - step_ms } else { lag_ms + step_ms });
+    let hours = world.dice.pick(&[-2, 2]);
+    world.note(&format!("by {hours} h"));
+    world.cluster.bench.step_wall_clock_ms(hours * 3_600_000);
+    revocations::check(world)
+}
+
+/// Ends a clock hold, even if the wall clock has been corrected since.
+pub(super) fn confirm_time(world: &mut World) -> Option<()> {
+    world.operate(post("sys/clock/confirm", json!({"force": true})))?;
+    world.cluster.maintain();
+    revocations::check(world)
+}
+
+/// Sets the cluster time back. In half of the cases, the leader fails before it has finished.
+pub(super) fn set_time_back(world: &mut World) -> Option<()> {
+    // The two sides of a fork share one time in this model.
+    (world.past.replica.is_none() && world.past.old.is_none()).then_some(())?;
+    (world.cluster.clock_lag_ms() > 0).then_some(())?;
+    let (before, fails) = (losses::trash(world), world.dice.one_in(2));
+    let (ledger, mut commits) = (world.cluster.bench.ledger.clone(), world.dice.pick(&[1, 2, 3]));
+    world.cluster.bench.before_commit(move || {
+        commits -= 1;
+        if fails && commits == 0 {
+            ledger.faults.lock().unwrap().commit = Some(LedgerError::NotLeader);
+        }
+    });
+    let done = world.operate(post("sys/clock/set-back", json!({})));
+    world.cluster.bench.clear_before_commit();
+    world.cluster.bench.ledger.faults.lock().unwrap().commit = None;
+    if done?["data"]["finished"] == false {
+        world.events.push("a failover during a set-back");
+        operations::restart(world);
+    }
+    world.cluster.maintain();
+    losses::check_wrong_clock(world, &before);
     revocations::check(world)
 }

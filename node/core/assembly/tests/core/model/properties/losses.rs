@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use serde_json::{Value, json};
 
 use crate::model::actions::{operations, secrets, trash};
-use crate::model::cluster::{DAY_MS, items, post, text};
+use crate::model::cluster::{items, post, text};
 use crate::model::record::Credential;
 use crate::model::setup::NAMESPACES;
 use crate::model::timeline::{Lost, Write};
@@ -54,11 +54,10 @@ pub(crate) fn trash(world: &World) -> BTreeSet<String> {
 }
 
 /// Requires that the trash is as it was `before` a start with a wrong clock, as no time has passed.
-pub(crate) fn check_wrong_clock(world: &mut World, before: &BTreeSet<String>, ahead_ms: u64) {
+pub(crate) fn check_wrong_clock(world: &mut World, before: &BTreeSet<String>) {
     world.events.extend(before.iter().map(|_| "an entry in the trash at a clock jump"));
     if let Some(path) = before.difference(&trash(world)).next() {
-        let cause = (ahead_ms > DAY_MS).then_some("a start with a clock that is far ahead");
-        world.violate_after(cause, RECORDED, format!("{path} has left the trash"));
+        world.violate(RECORDED, format!("{path} has left the trash"));
     }
 }
 

@@ -34,6 +34,7 @@ pub(super) const REQUIRED_EVENTS: &[(Scope, &str, u64)] = &[
     (Product, "a lost write in a repair's report", 20),
     (Product, "a lease that a promotion lost", 2),
     (Product, "an entry in the trash at a clock jump", 5),
+    (Product, "a failover during a set-back", 1),
     (Product, "a value that a destination receives", 150),
     (Product, "a blocked secret in a synced source", 80),
     (Product, "a block that a promotion lost", 3),

@@ -31,7 +31,17 @@ struct Era {
     set_backs: u64,
 }
 
-pub(super) fn encrypt(
+/// The token string of a new batch token.
+pub(super) fn issue(
+    barrier: &Barrier,
+    ports: &Ports,
+    tx: &Transaction,
+    record: &TokenRecord,
+) -> Result<Zeroizing<String>, Error> {
+    encrypt(barrier, ports, record, SetBacks::load(tx.view().as_ref())?.steps.len() as u64)
+}
+
+fn encrypt(
     barrier: &Barrier,
     ports: &Ports,
     record: &TokenRecord,

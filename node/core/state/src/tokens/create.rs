@@ -6,7 +6,6 @@ use conclave_barrier::{Barrier, Transaction};
 use conclave_mount::format_duration;
 use conclave_ports::Ports;
 use conclave_records::internal::ancestry::Ancestry;
-use conclave_records::internal::clock::SetBacks;
 use zeroize::Zeroizing;
 
 use super::authenticate::depth;
@@ -183,8 +182,7 @@ pub fn create_as(
     };
     check_ancestors(tx, &record, now_ms)?;
     if is_batch {
-        let set_backs = SetBacks::load(tx.view().as_ref())?.steps.len() as u64;
-        let text = batch::encrypt(barrier, ports, &record, set_backs)?;
+        let text = batch::issue(barrier, ports, tx, &record)?;
         return Ok(CreatedToken { text, record, warnings });
     }
     let is_chosen = new.text.is_some();

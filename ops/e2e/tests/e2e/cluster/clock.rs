@@ -37,7 +37,9 @@ fn a_start_with_wrong_clocks_erases_nothing_and_can_be_undone() {
     nodes.wait_for_log(1, "clock hold: the cluster time has jumped");
     admin.retrying(&[503]).post("auth/token/tidy", json!({}));
     admin.retrying(&[503]).post("secret/data/during", json!({"data": {"a": 1}}));
-    wait_until("the scheduled tidy", || admin.get("pki/tidy-status")["data"]["state"] == "Finished");
+    wait_until("the scheduled tidy", || {
+        admin.get("pki/tidy-status")["data"]["state"] == "Finished"
+    });
 
     restart(&mut nodes, &[]);
     let admin = log_in(&nodes);
@@ -61,7 +63,8 @@ fn a_start_with_wrong_clocks_erases_nothing_and_can_be_undone() {
     api.post("sys/trash/restore/kv", json!({}));
     assert!(cli(&nodes, survivor, &api, "access history secret/before").contains("token"));
     let created = |name| api.get(&format!("secret/metadata/{name}"))["data"]["created_time"].take();
-    let times = ["before", "during", "after"].map(|name| created(name).as_str().unwrap().to_owned());
+    let times =
+        ["before", "during", "after"].map(|name| created(name).as_str().unwrap().to_owned());
     assert!(times.is_sorted(), "{times:?}");
     let ttl = api.with_token(admin.token()).get("auth/token/lookup-self")["data"]["ttl"].take();
     assert!((3000..=3600).contains(&ttl.as_u64().unwrap()), "{ttl}");
@@ -71,10 +74,13 @@ fn a_start_with_wrong_clocks_erases_nothing_and_can_be_undone() {
 fn prepare(api: &Api) -> (Value, Value) {
     let post = |path: &str, body| api.retrying(&[503]).post(path, body);
     post("sys/auth/approle", json!({"type": "approle"}));
-    post("auth/approle/role/admin", json!({
-        "role_id": "admin", "bind_secret_id": false, "secret_id_bound_cidrs": "127.0.0.0/8",
-        "token_policies": "admin", "token_ttl": "1h",
-    }));
+    post(
+        "auth/approle/role/admin",
+        json!({
+            "role_id": "admin", "bind_secret_id": false, "secret_id_bound_cidrs": "127.0.0.0/8",
+            "token_policies": "admin", "token_ttl": "1h",
+        }),
+    );
     post(ROLE, json!({"role_id": "ci", "secret_id_ttl": "720h"}));
     post("sys/mounts/secret", json!({"type": "kv-v2"}));
     post("secret/data/before", json!({"data": {"a": 1}}));

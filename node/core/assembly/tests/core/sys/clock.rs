@@ -5,9 +5,9 @@ use std::sync::Arc;
 use conclave_barrier::ledger::LedgerError;
 use conclave_core::history::Flush;
 use conclave_core::testing::{Bench, assert_invalid, code, parsed};
-use conclave_kernel::{ErrorCode, Operation};
 use conclave_kernel::internal::clock::{self, GRACE_MS, JUMP_MS_MIN, RECHECK_MS};
 use conclave_kernel::testing::finish;
+use conclave_kernel::{ErrorCode, Operation};
 use conclave_mount::format_time;
 use conclave_mount::testing::LeasingEngine;
 use serde_json::{Value, json};
@@ -111,7 +111,8 @@ fn a_set_back_keeps_the_lifetimes_from_before_and_during_a_wrong_time() {
     assert_eq!(*written, format_time(bench.now_ms() - HOUR_MS));
     // Each pair is what lives one second before and after the end of a lifetime.
     let (before_end, during_end) = (7 * HOUR_MS - 1000, 2 * HOUR_MS - 2000);
-    for (ms, live) in [(before_end, [true; 2]), (2000, [false, true]), (during_end, [false, true])] {
+    for (ms, live) in [(before_end, [true; 2]), (2000, [false, true]), (during_end, [false, true])]
+    {
         bench.wait_ms(ms);
         erase(&bench);
         before.assert_live(&bench, live[0]);
@@ -191,7 +192,8 @@ fn a_hold_keeps_the_trash_and_the_history_until_it_is_confirmed() {
         bench.wait_ms(2 * HOUR_MS);
         finish(history.maintain(&["local".to_owned()])).unwrap();
         erase(&bench);
-        let query = bench.query_request(Operation::Read, "sys/access/history", &[("path", "secret")]);
+        let query =
+            bench.query_request(Operation::Read, "sys/access/history", &[("path", "secret")]);
         let accesses = parsed(bench.send(&query).unwrap().data);
         let trash = bench.read("sys/trash").unwrap();
         [trash.to_string().contains("transit"), accesses.to_string().contains("root")]
@@ -223,7 +225,8 @@ fn only_running_time_uses_up_the_grace_period() {
 #[test]
 fn rotations_wait_during_a_hold_and_keep_their_periods() {
     let bench = bench();
-    let version = |key| bench.read(&format!("transit/keys/{key}")).unwrap()["latest_version"].take();
+    let version =
+        |key| bench.read(&format!("transit/keys/{key}")).unwrap()["latest_version"].take();
     post(&bench, "transit/keys/old", json!({"auto_rotate_period": "10h"}));
     bench.step_wall_clock_ms(YEAR_MS);
     erase(&bench);

@@ -137,6 +137,9 @@ impl Ledger for RaftLedger {
         time_ms: u64,
     ) -> BoxFuture<'_, Result<Committed, LedgerError>> {
         critical_future(async move {
+            let Ok(_open) = self.gate.try_read() else {
+                return Box::pin(self.wait_out_hold()).await;
+            };
             let command = into_command(Batch { writes, ..Batch::default() });
             let proposed = self.raft.set_time_back(command, time_ms).await;
             let proposed = proposed.map_err(from_propose_error)?;

@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering;
 use conclave_barrier::ledger::{Key, Ledger as _};
 use conclave_kernel::Error;
 use conclave_kernel::internal::Ancestry;
+use conclave_kernel::internal::clock;
 use conclave_kernel::internal::lineage::{Lineage, Origin};
 use conclave_kernel::pause::Pause;
 use conclave_kernel::testing::{MemoryLedger, finish};
@@ -34,11 +35,15 @@ impl Bench {
     /// Restores a backup with these parameters of the HTTP API. Returns the `merge` of the response,
     /// with its `warnings`.
     pub fn restore_with(&self, backup: Backup, query: &[(&str, &str)]) -> Result<Value, Error> {
-        let (copy, pause, merged) = self.merge_into(&backup, query)?;
+        let (copy, pause, mut merged) = self.merge_into(&backup, query)?;
         let view = backup.0.view();
         let ancestry = Ancestry::load(&*view)?.restored(view.stamped_ms(), self.ports.random());
         let lineage = (Lineage::key(), merged.lineage.encode_to_vec().into());
-        self.ledger.restore_from(&copy, [(Pause::key(), ancestry.row_with(pause)), lineage]);
+        let (own, wall_ms) = (self.ledger.view(), self.kernel().wall_ms());
+        let mut time = clock::Restored::plan(&*own, view.stamped_ms(), true, self.now_ms(), wall_ms);
+        merged.warnings.append(&mut time.warnings);
+        time.rows.extend([(Pause::key(), ancestry.row_with(pause)), lineage]);
+        self.ledger.restore_from(&copy, time.rows);
         finish(self.barrier.maintain()).unwrap();
         Ok(shown(merged))
     }

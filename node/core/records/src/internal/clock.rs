@@ -10,6 +10,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use conclave_barrier::Transaction;
 use conclave_barrier::ledger::{Batch, Committed, Condition, Key, Ledger, LedgerView, Row, Write};
+use conclave_mount::format_time;
 pub use conclave_mount::internal::SetBack;
 pub use conclave_ports::internal::{
     CLOCK_SPREAD_MS_MAX, ClockHold, GRACE_MS, JUMP_MS_MIN, is_future,
@@ -79,6 +80,58 @@ pub async fn store(
         _ => Err(errors::lost_too_many_races()),
     }
 }
+
+/// What a restore does about the time. The hold and the set-backs describe the cluster, not its data.
+#[derive(Default)]
+pub struct Restored {
+    /// The rows to install with the backup.
+    pub rows: Vec<(Key, Bytes)>,
+    /// Messages for the operator.
+    pub warnings: Vec<String>,
+}
+
+impl Restored {
+    /// Plans the restore of a backup whose last write has the cluster time `backup_ms`, over the
+    /// state `view`. Another cluster's backup keeps its own set-backs.
+    pub fn plan(view: &dyn LedgerView, backup_ms: u64, is_own: bool, now_ms: u64, wall_ms: u64) -> Self {
+        let mut warnings = Vec::new();
+        // Damaged data is a reason to restore.
+        let mut hold = hold(view).unwrap_or_default();
+        let mut set_backs = SetBacks::load(view).ok().filter(|_| is_own).unwrap_or_default();
+        if is_future(now_ms, wall_ms) {
+            // The backup may have what the wrong time has already erased here.
+            hold = hold.or((now_ms > wall_ms + JUMP_MS_MIN).then(|| ClockHold::new(wall_ms, now_ms)));
+            warnings.push(format!(
+                "The cluster time is {}, but the leader's clock shows {}. A restore keeps the \
+                 cluster time, so what the backup holds may look expired. If the clock is right, \
+                 run `conclave operator clock set-back`.",
+                format_time(now_ms),
+                format_time(wall_ms)
+            ));
+        } else if hold.is_some() {
+            warnings.push(STILL_HELD.to_owned());
+        }
+        if is_future(backup_ms, now_ms) {
+            let mut steps = set_backs.steps.iter().rev().copied();
+            let step = steps.find(|it| (it.to_ms..=it.to_ms + it.by_ms).contains(&backup_ms));
+            if let Some(step) = step {
+                set_backs.steps.push(SetBack { to_ms: now_ms, erased_ms: now_ms, ..step });
+                hold = hold.or(Some(ClockHold::new(now_ms, now_ms)));
+            }
+            let effect = if step.is_some() { "set back too" } else { "kept, so it expires late" };
+            warnings.push(format!(
+                "The backup is dated {}, after the cluster time. The dates of what was written \
+                 under that time are {effect}.",
+                format_time(backup_ms)
+            ));
+        }
+        let set_backs = (!set_backs.steps.is_empty()).then(|| set_backs.write());
+        let writes = set_backs.into_iter().chain([hold_write(hold)]);
+        Self { rows: writes.filter_map(|it| Some((it.key, it.value?))).collect(), warnings }
+    }
+}
+
+const STILL_HELD: &str = "The clock hold continues after the restore; see `conclave status`.";
 
 /// Every time that the cluster time was set back. Tags are never reused.
 #[derive(Clone, PartialEq, Eq, Message)]

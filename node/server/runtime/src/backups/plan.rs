@@ -7,6 +7,7 @@ use bytes::Bytes;
 use conclave_barrier::BackupSeal;
 use conclave_barrier::ledger::{Key, Ledger as _};
 use conclave_core::internal::Merged;
+use conclave_core::internal::clock;
 use conclave_core::internal::lineage::{Lineage, Origin};
 use conclave_core::{Core, Error, PAUSE_FEATURE_LEVEL, Pause, Request, Response};
 use conclave_routes::restore::{FEATURE_LEVEL, Options, Outcome, ReplacedState};
@@ -59,6 +60,8 @@ pub(super) struct RestorePlan {
     pub(super) is_own: bool,
     pub(super) seal: BackupSeal,
     pub(super) pause: Pause,
+    /// The clock hold and the set-backs after the restore.
+    clock_rows: Vec<(Key, Bytes)>,
     /// The file that has the running state. Dropping the plan deletes it.
     pub(super) kept: Option<ReplacedFile>,
     /// The backup with the running state merged into it.
@@ -85,8 +88,12 @@ impl Backups {
         // cluster's ID.
         let is_own = origin.cluster_id == hex::encode(running.cluster_id);
         let (seal, pause) = (read_seal(core, &backup.state)?, self.plan_pause(attempt, is_own)?);
-        let (kept, merged, outcome, warnings) = Default::default();
-        let mut plan = RestorePlan { origin, is_own, seal, pause, kept, merged, outcome, warnings };
+        let (view, wall_ms) = (running.ledger.view(), self.base.ports.clock.wall_ms());
+        let clock::Restored { rows: clock_rows, warnings } =
+            clock::Restored::plan(&*view, origin.stamped_ms, is_own, attempt.now_ms, wall_ms);
+        drop(view);
+        let (kept, merged, outcome) = Default::default();
+        let mut plan = RestorePlan { origin, is_own, seal, pause, clock_rows, kept, merged, outcome, warnings };
         tokio::task::block_in_place(|| self.keep_and_merge(attempt, &mut plan))?;
         let keeps_seal = plan.merged.as_ref().is_some_and(|(_, it)| it.has_current_seal);
         if !request.force
@@ -162,10 +169,11 @@ impl RestorePlan {
                 lineage.restored(view.epoch() + 1, self.origin.clone(), false, None)
             }
         };
-        vec![
+        let rows = [
             (Pause::key(), self.pause.encode_to_vec().into()),
             (Lineage::key(), lineage.encode_to_vec().into()),
-        ]
+        ];
+        [&rows[..], &self.clock_rows].concat()
     }
 
     /// Leaves the kept file on this node, because the restore has taken effect, or may have.

@@ -47,8 +47,11 @@ fn a_start_with_wrong_clocks_erases_nothing_and_can_be_undone() {
     assert!(status.contains("Clock Hold") && status.contains("365d ahead of"), "{status}");
     wait_until("the gauge", || admin.metrics().contains("conclave_clock_hold 1"));
     assert_revoked(&nodes, &admin, &certificate);
-    let restored = cli(&nodes, 1, &admin, &format!("operator snapshot restore -dry-run {backup}"));
-    drop(restored);
+    let mut preview = nodes.command(built("conclave"), 1);
+    preview.env("VAULT_TOKEN", admin.token()).args(["operator", "snapshot", "restore", "-dry-run"]);
+    let preview = preview.arg(backup).output().unwrap();
+    let preview = String::from_utf8([preview.stdout, preview.stderr].concat()).unwrap();
+    assert!(preview.contains("operator clock set-back"), "{preview}");
 
     let done = cli(&nodes, 1, &admin, "operator clock set-back");
     assert!(done.contains("back by 365d"), "{done}");
@@ -61,7 +64,7 @@ fn a_start_with_wrong_clocks_erases_nothing_and_can_be_undone() {
     assert!(!status.contains("Clock"), "{status}");
     api.post("auth/approle/login", json!({"role_id": "ci", "secret_id": secret_id}));
     api.post("sys/trash/restore/kv", json!({}));
-    assert!(cli(&nodes, survivor, &api, "access history secret/before").contains("token"));
+    assert!(api.get("sys/access/history?path=secret")["data"].to_string().contains("before"));
     let created = |name| api.get(&format!("secret/metadata/{name}"))["data"]["created_time"].take();
     let times =
         ["before", "during", "after"].map(|name| created(name).as_str().unwrap().to_owned());
@@ -97,7 +100,8 @@ fn prepare(api: &Api) -> (Value, Value) {
     post("pki/revoke", json!({"serial_number": issued["serial_number"]}));
     api.get("pki/crl/rotate");
     let secret_id = post(&format!("{ROLE}/secret-id"), json!({}))["data"]["secret_id"].take();
-    api.post("sys/access/history", json!({"path": "secret/data/before"}));
+    // A query stores the history that the nodes have in memory.
+    api.get("sys/access/history?path=secret");
     (secret_id, issued)
 }
 

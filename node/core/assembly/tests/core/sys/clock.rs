@@ -286,6 +286,42 @@ fn a_rule_that_looked_expired_applies_again() {
 }
 
 #[test]
+fn a_restore_under_a_wrong_time_warns_and_erases_nothing() {
+    for was_confirmed in [false, true] {
+        let bench = bench();
+        let before = Issued::new(&bench, "before");
+        let backup = bench.back_up();
+        bench.step_wall_clock_ms(YEAR_MS);
+        if was_confirmed {
+            post(&bench, CONFIRM, json!({}));
+            erase(&bench);
+        }
+        bench.step_wall_clock_ms(-YEAR_MS);
+        assert!(bench.restore(backup)["warnings"].to_string().contains("clock set-back"));
+        erase(&bench);
+        post(&bench, SET_BACK, json!({}));
+        erase(&bench);
+        before.assert_live(&bench, true);
+    }
+}
+
+#[test]
+fn a_backup_from_a_wrong_time_is_set_back_too() {
+    let bench = bench();
+    bench.step_wall_clock_ms(YEAR_MS);
+    let during = Issued::new(&bench, "during");
+    let backup = bench.back_up();
+    bench.step_wall_clock_ms(-YEAR_MS);
+    post(&bench, SET_BACK, json!({}));
+    bench.tend_after(3600);
+    assert!(bench.restore(backup)["warnings"].to_string().contains("set back too"));
+    erase(&bench);
+    during.assert_live(&bench, true);
+    bench.wait_ms(9 * HOUR_MS);
+    during.assert_live(&bench, false);
+}
+
+#[test]
 fn a_likely_mistake_is_refused() {
     let bench = bench();
     assert_invalid(bench.write(SET_BACK, &json!({})));

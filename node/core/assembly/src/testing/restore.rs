@@ -40,7 +40,8 @@ impl Bench {
         let ancestry = Ancestry::load(&*view)?.restored(view.stamped_ms(), self.ports.random());
         let lineage = (Lineage::key(), merged.lineage.encode_to_vec().into());
         let (own, wall_ms) = (self.ledger.view(), self.kernel().wall_ms());
-        let mut time = clock::Restored::plan(&*own, view.stamped_ms(), true, self.now_ms(), wall_ms);
+        let mut time =
+            clock::Restored::plan(&*own, view.stamped_ms(), true, self.now_ms(), wall_ms);
         merged.warnings.append(&mut time.warnings);
         time.rows.extend([(Pause::key(), ancestry.row_with(pause)), lineage]);
         self.ledger.restore_from(&copy, time.rows);

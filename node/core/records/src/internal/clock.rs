@@ -93,14 +93,21 @@ pub struct Restored {
 impl Restored {
     /// Plans the restore of a backup whose last write has the cluster time `backup_ms`, over the
     /// state `view`. Another cluster's backup keeps its own set-backs.
-    pub fn plan(view: &dyn LedgerView, backup_ms: u64, is_own: bool, now_ms: u64, wall_ms: u64) -> Self {
+    pub fn plan(
+        view: &dyn LedgerView,
+        backup_ms: u64,
+        is_own: bool,
+        now_ms: u64,
+        wall_ms: u64,
+    ) -> Self {
         let mut warnings = Vec::new();
         // Damaged data is a reason to restore.
         let mut hold = hold(view).unwrap_or_default();
         let mut set_backs = SetBacks::load(view).ok().filter(|_| is_own).unwrap_or_default();
         if is_future(now_ms, wall_ms) {
             // The backup may have what the wrong time has already erased here.
-            hold = hold.or((now_ms > wall_ms + JUMP_MS_MIN).then(|| ClockHold::new(wall_ms, now_ms)));
+            hold =
+                hold.or((now_ms > wall_ms + JUMP_MS_MIN).then(|| ClockHold::new(wall_ms, now_ms)));
             warnings.push(format!(
                 "The cluster time is {}, but the leader's clock shows {}. A restore keeps the \
                  cluster time, so what the backup holds may look expired. If the clock is right, \

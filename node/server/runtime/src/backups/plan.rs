@@ -93,7 +93,17 @@ impl Backups {
             clock::Restored::plan(&*view, origin.stamped_ms, is_own, attempt.now_ms, wall_ms);
         drop(view);
         let (kept, merged, outcome) = Default::default();
-        let mut plan = RestorePlan { origin, is_own, seal, pause, clock_rows, kept, merged, outcome, warnings };
+        let mut plan = RestorePlan {
+            origin,
+            is_own,
+            seal,
+            pause,
+            clock_rows,
+            kept,
+            merged,
+            outcome,
+            warnings,
+        };
         tokio::task::block_in_place(|| self.keep_and_merge(attempt, &mut plan))?;
         let keeps_seal = plan.merged.as_ref().is_some_and(|(_, it)| it.has_current_seal);
         if !request.force

@@ -1,7 +1,7 @@
 //! Items for the other crates of this workspace. They are outside the compatibility promise.
 
 pub use conclave_kernel::internal::clock;
-pub use conclave_kernel::internal::{lineage, safeguards};
+pub use conclave_kernel::internal::{ancestry, lineage, safeguards};
 pub use conclave_sys_api::internal::{is_rekey_update, keep_cluster_response, parse_fetch};
 
 pub use crate::restore::{Merged, Replacing, describe_contents, merge};

@@ -28,8 +28,6 @@ pub use conclave_kernel::events::WatchEvent;
 pub use conclave_kernel::feature_level::{FEATURE_LEVEL, FEATURE_LEVEL_RECORD};
 pub use conclave_kernel::help::NODE_ROUTES;
 pub use conclave_kernel::idempotency::KEY_NOT_KEPT;
-#[doc(hidden)]
-pub use conclave_kernel::internal::ancestry;
 pub use conclave_kernel::join_tokens::JoinToken;
 pub use conclave_kernel::kernel::CoreParts;
 pub use conclave_kernel::key_ceremonies;

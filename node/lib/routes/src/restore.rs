@@ -15,6 +15,8 @@ pub const FEATURE_LEVEL: u32 = 7;
 pub struct Options {
     /// Run revocations, rotations and scheduled backups afterwards.
     pub resume: bool,
+    /// Mark the cluster for good as a drill, which calls no external system and cannot be resumed.
+    pub drill: bool,
     /// Repeat the removals of access that were made after the backup.
     pub repeat_removals: bool,
     /// The paths, and their parents, whose removals are not repeated.
@@ -37,11 +39,15 @@ impl Options {
         let except = query.get("except").into_iter().flat_map(|list| list.split(','));
         let options = Self {
             resume: flag("resume")? == Some(true),
+            drill: flag("drill")? == Some(true),
             repeat_removals: flag("repeat_removals")? == Some(true),
             except: except.map(str::to_owned).collect(),
             keep_seal: flag("keep_seal")?,
             discard_replaced: flag("discard_replaced")? == Some(true),
         };
+        if options.drill && options.resume {
+            return Err("drill cannot be used with resume".into());
+        }
         if !options.except.is_empty() && !options.repeat_removals {
             return Err("the parameter except needs repeat_removals".into());
         }
@@ -55,6 +61,7 @@ impl Options {
     pub fn to_query(&self) -> BTreeMap<String, String> {
         let flags = [
             ("resume", self.resume.then_some(true)),
+            ("drill", self.drill.then_some(true)),
             ("repeat_removals", self.repeat_removals.then_some(true)),
             ("keep_seal", self.keep_seal),
             ("discard_replaced", self.discard_replaced.then_some(true)),

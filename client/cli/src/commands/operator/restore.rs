@@ -21,6 +21,10 @@ pub(crate) struct Restore {
     /// snapshot starts paused. Use it only if that cluster is gone
     #[arg(long)]
     resume: bool,
+    /// Mark this separate cluster for good as a drill: it calls no external system, and cannot be
+    /// resumed
+    #[arg(long, conflicts_with = "resume")]
+    drill: bool,
     /// Repeat the revocations, deletions and restrictions of access that were made after the
     /// snapshot
     #[arg(long)]
@@ -56,6 +60,7 @@ impl Restore {
         let path = copy.as_ref().map_or(self.file.as_path(), NamedTempFile::path);
         let options = Options {
             resume: self.resume,
+            drill: self.drill,
             repeat_removals: self.repeat_removals,
             except: self.except.clone(),
             keep_seal: self.keep_seal,

@@ -7,6 +7,7 @@ use conclave_barrier::ledger::{Key, Ledger as _};
 use conclave_kernel::Error;
 use conclave_kernel::internal::Ancestry;
 use conclave_kernel::internal::clock;
+use conclave_kernel::internal::clock::SetBacks;
 use conclave_kernel::internal::lineage::{Lineage, Origin};
 use conclave_kernel::pause::Pause;
 use conclave_kernel::testing::{MemoryLedger, finish};
@@ -37,7 +38,9 @@ impl Bench {
     pub fn restore_with(&self, backup: Backup, query: &[(&str, &str)]) -> Result<Value, Error> {
         let (copy, pause, mut merged) = self.merge_into(&backup, query)?;
         let view = backup.0.view();
-        let ancestry = Ancestry::load(&*view)?.restored(view.stamped_ms(), self.ports.random());
+        let set_backs = SetBacks::load(&*view)?.steps.len();
+        let ancestry =
+            Ancestry::load(&*view)?.restored(view.stamped_ms(), set_backs, self.ports.random());
         let lineage = (Lineage::key(), merged.lineage.encode_to_vec().into());
         let (own, wall_ms) = (self.ledger.view(), self.kernel().wall_ms());
         let mut time =

@@ -35,6 +35,9 @@ struct Ancestor {
     /// The cluster time of the last write in the backup that was restored.
     #[prost(uint64, tag = "2")]
     backup_ms: u64,
+    /// How often the cluster time had been set back before that write.
+    #[prost(uint64, tag = "3")]
+    set_backs: u64,
 }
 
 impl Ancestry {
@@ -66,11 +69,23 @@ impl Ancestry {
             || self.ancestors.iter().any(|it| it.history == history && issued_ms <= it.backup_ms)
     }
 
+    /// Like [`Self::includes`], for an uncorrected time that followed this many set-backs. A set-back
+    /// can make a later time the lower one.
+    pub fn includes_after(&self, history: u64, set_backs: u64, issued_ms: u64) -> bool {
+        let is_older = |it: &Ancestor| (set_backs, issued_ms) <= (it.set_backs, it.backup_ms);
+        history == self.history
+            || self.ancestors.iter().any(|it| it.history == history && is_older(it))
+    }
+
     /// Turns a backup's ancestry into that of its restore. `backup_ms` is the cluster time of the
-    /// backup's last write.
+    /// backup's last write, and `set_backs` the number of set-backs in it.
     #[must_use]
-    pub fn restored(mut self, backup_ms: u64, random: [u8; 8]) -> Self {
-        self.ancestors.push(Ancestor { history: self.history, backup_ms });
+    pub fn restored(mut self, backup_ms: u64, set_backs: usize, random: [u8; 8]) -> Self {
+        self.ancestors.push(Ancestor {
+            history: self.history,
+            backup_ms,
+            set_backs: set_backs as u64,
+        });
         self.ancestors.drain(..self.ancestors.len().saturating_sub(ANCESTORS_MAX));
         Self { history: u64::from_le_bytes(random).max(1), ..self }
     }
@@ -86,9 +101,9 @@ mod tests {
     #[test]
     fn golden_layout() {
         let pause = Pause::default().paused(1);
-        let ancestry = Ancestry::default().restored(2, [3; 8]);
+        let ancestry = Ancestry::default().restored(2, 4, [3; 8]);
         let row = ancestry.row_with(pause);
-        assert_eq!(hex::encode(&row), "0801810103030303030303038a01021002");
+        assert_eq!(hex::encode(&row), "0801810103030303030303038a010410021804");
         assert_eq!(Pause::decode(row.clone()).unwrap(), pause);
         assert_eq!(Ancestry::from_row(row).unwrap(), ancestry);
     }

@@ -192,7 +192,8 @@ impl SetBacks {
         step.map_or(event_ms, |step| step.event(event_ms))
     }
 
-    fn key() -> Key {
+    /// The storage key.
+    pub fn key() -> Key {
         let [namespace, mount, directory, _] = ClockHold::KEY;
         key([namespace, mount, directory, b"set-backs"])
     }

@@ -5,6 +5,7 @@
 
 use conclave_barrier::{Barrier, Path, Transaction};
 use conclave_ports::Ports;
+use conclave_records::internal::ancestry::Ancestry;
 use conclave_records::internal::clock::SetBacks;
 use prost::Message;
 use zeroize::Zeroizing;
@@ -70,12 +71,15 @@ pub(super) fn decrypt(barrier: &Barrier, text: &str) -> Option<(TokenRecord, u64
 }
 
 /// Corrects a batch token's times for each set-back since its issue. It is revoked if it had expired
-/// by a time at which its tombstone may have been erased.
+/// by a time at which its tombstone may have been erased, or if it is newer than a restored backup.
 pub(super) fn corrected(
     tx: &Transaction,
     mut record: TokenRecord,
     set_backs: u64,
 ) -> Result<TokenRecord, Error> {
+    let ancestry = Ancestry::load(tx.view().as_ref())?;
+    record.revoked_alone |=
+        !ancestry.includes_after(record.uses_epoch, set_backs, record.created_ms);
     for step in SetBacks::load(tx.view().as_ref())?.after(set_backs) {
         record.revoked_alone |= !record.lives(step.erased_ms);
         if step.is_wrong(record.created_ms) {

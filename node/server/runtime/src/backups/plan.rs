@@ -7,7 +7,8 @@ use bytes::Bytes;
 use conclave_barrier::BackupSeal;
 use conclave_barrier::ledger::{Key, Ledger as _};
 use conclave_core::internal::Merged;
-use conclave_core::internal::clock;
+use conclave_core::internal::ancestry::{self, Ancestry};
+use conclave_core::internal::clock::{self, SetBacks};
 use conclave_core::internal::lineage::{Lineage, Origin};
 use conclave_core::{Core, Error, PAUSE_FEATURE_LEVEL, Pause, Request, Response};
 use conclave_routes::restore::{FEATURE_LEVEL, Options, Outcome, ReplacedState};
@@ -60,6 +61,7 @@ pub(super) struct RestorePlan {
     pub(super) is_own: bool,
     pub(super) seal: BackupSeal,
     pub(super) pause: Pause,
+    ancestry: Ancestry,
     /// The clock hold and the set-backs after the restore.
     clock_rows: Vec<(Key, Bytes)>,
     /// The file that has the running state. Dropping the plan deletes it.
@@ -98,6 +100,7 @@ impl Backups {
             is_own,
             seal,
             pause,
+            ancestry: self.plan_ancestry(attempt)?,
             clock_rows,
             kept,
             merged,
@@ -105,6 +108,9 @@ impl Backups {
             warnings,
         };
         tokio::task::block_in_place(|| self.keep_and_merge(attempt, &mut plan))?;
+        if request.options.drill && (is_own || plan.merged.is_some()) && !self.base.is_drill() {
+            return Err(Error::invalid(DRILL_IN_PLACE));
+        }
         let keeps_seal = plan.merged.as_ref().is_some_and(|(_, it)| it.has_current_seal);
         if !request.force
             && !keeps_seal
@@ -119,7 +125,8 @@ impl Backups {
             plan.outcome.merge = Some(std::mem::take(&mut merged.summary));
         }
         if pause.is_paused() {
-            plan.warnings.push(if pause.is_copy() { COPY } else { STILL_PAUSED }.to_owned());
+            let unmarked = if pause.is_copy() { COPY } else { STILL_PAUSED };
+            plan.warnings.push(if pause.is_drill() { DRILL } else { unmarked }.to_owned());
         }
         Ok(plan)
     }
@@ -129,7 +136,11 @@ impl Backups {
         let Attempt { running, core, backup, request, .. } = *attempt;
         let now_ms = self.base.ports.clock.wall_ms();
         let pause = Pause::load(running.ledger.view().as_ref())?.restored(now_ms);
+        if request.options.drill {
+            return Ok(pause.marked_as_drill(now_ms));
+        }
         if request.options.resume {
+            pause.refuse_on_drill()?;
             return Ok(pause.resumed());
         }
         if is_own {
@@ -141,6 +152,29 @@ impl Backups {
             core.require_feature_level(PAUSE_FEATURE_LEVEL, "a paused restore (without -resume)")?;
         }
         Ok(pause.copied(backup.state.header().stamped_ms, now_ms))
+    }
+
+    /// Starts a history that descends from the backup's, so that the restore's commit also revokes the
+    /// unstored credentials that are newer than the backup.
+    fn plan_ancestry(&self, attempt: &Attempt<'_>) -> Result<Ancestry, Error> {
+        let Attempt { running, core, backup, .. } = *attempt;
+        let keys =
+            [Pause::key(), SetBacks::key()].map(|key| row_record_key(&key.segments, key.flat));
+        let found = tokio::task::block_in_place(|| backup.state.find_values(&keys));
+        let mut found = found.map_err(internal)?;
+        let [row, set_backs]: [Bytes; 2] = keys.map(|key| found.remove(&key).unwrap_or_default());
+        let (theirs, set_backs) =
+            (Ancestry::from_row(row)?, SetBacks::decode(set_backs).map_err(internal)?);
+        // An earlier restore may have lowered the feature level, until the leader raises it.
+        let own = Ancestry::load(running.ledger.view().as_ref()).unwrap_or_default();
+        let is_supported = core.feature_level() >= ancestry::FEATURE_LEVEL
+            || [&own, &theirs].iter().any(|it| it.history() != 0);
+        let (backup_ms, random) = (backup.state.header().stamped_ms, self.base.ports.random());
+        Ok(if is_supported {
+            theirs.restored(backup_ms, set_backs.steps.len(), random)
+        } else {
+            theirs
+        })
     }
 
     /// Explains why the nodes could not stay unsealed with a backup's seal; `None` if they could.
@@ -180,7 +214,7 @@ impl RestorePlan {
             }
         };
         let rows = [
-            (Pause::key(), self.pause.encode_to_vec().into()),
+            (Pause::key(), self.ancestry.row_with(self.pause)),
             (Lineage::key(), lineage.encode_to_vec().into()),
         ];
         [&rows[..], &self.clock_rows].concat()
@@ -235,5 +269,8 @@ fn not_own(why: &str) -> Error {
 const COPY: &str = "The data is another cluster's, so this cluster is paused after the restore: it \
                     revokes no leases, rotates no passwords and takes no scheduled backups. If the \
                     other cluster is gone for good, run `conclave operator resume`.";
+const DRILL: &str = "This cluster is a drill: it calls no external system, and cannot be resumed.";
+const DRILL_IN_PLACE: &str = "the backup was refused and nothing changed: it is this cluster's own, and \
+                              a drill would mark this cluster for good; run it on a separate cluster";
 const STILL_PAUSED: &str =
     "The cluster stays paused after the restore, until `conclave operator resume`.";

@@ -3,7 +3,7 @@
 use std::io;
 
 use conclave_barrier::ledger::{Batch, Write};
-use conclave_core::ancestry::Ancestry;
+use conclave_core::internal::ancestry::Ancestry;
 use conclave_core::{Error, Pause};
 use conclave_proto::v1;
 use conclave_store::state::State;

@@ -88,6 +88,110 @@ fn a_restored_copy_leaves_the_database_alone_until_it_is_resumed() {
 }
 
 #[test]
+fn a_drill_stays_marked_and_calls_nothing_of_production() {
+    let (production, mut copy) = (start(""), start(""));
+    let (api, log) = (production.api(1), production.path("audit.log"));
+    let receiver = TcpListener::bind("127.0.0.1:0").unwrap();
+    api.post("sys/audit/file", json!({"type": "file", "options": {"file_path": log}}));
+    api.post("sys/mounts/database", json!({"type": "database"}));
+    let url = format!(
+        "postgresql://{{{{username}}}}:{{{{password}}}}@{}/app",
+        receiver.local_addr().unwrap()
+    );
+    let connection = json!({
+        "plugin_name": "postgresql-database-plugin", "connection_url": url, "allowed_roles": "*",
+        "username": "admin", "password": "secret", "verify_connection": false,
+    });
+    api.post("database/config/main", connection);
+    api.post("database/roles/app", json!({"db_name": "main", "creation_statements": "SELECT 1"}));
+    api.post("sys/auth/jwt", json!({"type": "jwt"}));
+    let backup = save(&production);
+    let file = fs::read(&backup).unwrap();
+    let restore = |api: &Api, query: &str| {
+        let path = format!("sys/storage/raft/snapshot-force?{query}");
+        api.send_raw("POST", &path, &[], &file).unwrap().status
+    };
+    assert_eq!(restore(&api, "drill=true"), 400, "production cannot be marked");
+
+    let output = cli(&copy, &format!("operator snapshot restore -force -drill {backup}"));
+    assert!(output.contains("is a drill"), "{output}");
+    copy.kill(1);
+    copy.start(1);
+    copy.wait(1, "database/config/main", |_| true);
+    let own = save(&copy);
+    for later in [backup, own] {
+        assert_eq!(restore(&copy.api(1), "resume=true"), 400);
+        cli(&copy, &format!("operator snapshot restore -force {later}"));
+        copy.wait(1, "database/config/main", |_| true);
+        assert!(cli(&copy, "status").contains("true (by drill, since "));
+    }
+    let keys = format!("http://{}/keys", receiver.local_addr().unwrap());
+    for (method, path, body) in [
+        ("POST", "sys/resume", json!({"force": true})),
+        ("GET", "database/creds/app", Value::Null),
+        ("POST", "database/rotate-root/main", json!({})),
+        ("POST", "auth/jwt/config", json!({"jwks_url": keys})),
+    ] {
+        let refusal = copy.api(1).expect(400, method, path, body);
+        assert!(refusal.to_string().contains("drill or rehearsal"), "{path}: {refusal}");
+    }
+    receiver.set_nonblocking(true).unwrap();
+    assert!(receiver.accept().is_err());
+    assert!(!fs::read_to_string(log).unwrap().contains("database/creds/app"));
+    assert!(copy.api(1).get("sys/audit")["data"]["file/"].is_null());
+}
+
+#[test]
+fn a_new_cluster_refuses_batch_tokens_that_are_newer_than_its_backup() {
+    let (old, new) = (start(""), start(""));
+    let issue = |nodes: &Deployment| {
+        let body = json!({"type": "batch", "policies": ["default"], "ttl": "1h"});
+        let mut issued = nodes.api(1).post("auth/token/create-orphan", body);
+        // A backup includes the tokens that are older than its last write.
+        nodes.write(1, "kv/value", &json!({"is": "newer"}));
+        issued["auth"]["client_token"].take()
+    };
+    let restore = |file: &str| {
+        cli(&new, &format!("operator snapshot restore -force -resume {file}"));
+        new.wait(1, "kv/value", |_| true);
+    };
+    let works = |token: &Value| {
+        let api = new.api(1).with_token(token.as_str().unwrap());
+        api.request("GET", "auth/token/lookup-self", Value::Null).0 == 200
+    };
+    let (older, backup) = (issue(&old), save(&old));
+    // The token must be at least a millisecond newer.
+    old.write(1, "kv/value", &json!({"is": "later"}));
+    let newer = issue(&old);
+    restore(&backup);
+    let (later, own) = (issue(&old), issue(&new));
+    let tokens = [&older, &newer, &later, &own];
+    assert_eq!(tokens.map(works), [true, false, false, true]);
+    restore(&save(&new));
+    assert_eq!(tokens.map(works), [true, false, false, true]);
+    restore(&backup);
+    assert_eq!(tokens.map(works), [true, false, false, false]);
+}
+
+#[test]
+#[ignore = "needs script"]
+fn a_terminal_is_asked_before_a_copy_is_resumed() {
+    let (production, copy) = (start(""), start(""));
+    cli(&copy, &format!("operator snapshot restore -force {}", save(&production)));
+    copy.wait(1, "sys/mounts", |_| true);
+    let (script, conclave) = (program("script"), built("conclave"));
+    for (answer, is_paused) in [("n", "true"), ("y", "false")] {
+        let (script, conclave) = (script.display(), conclave.display());
+        let line =
+            format!("echo {answer} | {script} -qc '{conclave} operator resume' /dev/null; :");
+        let output = run(copy.command("/bin/sh", 1).args(["-c", &line]));
+        assert!(output.contains("[y/N]"), "{output}");
+        assert_eq!(output.matches("a resume revokes").count(), 1, "{output}");
+        assert_eq!(cli(&copy, "status -field=paused"), is_paused);
+    }
+}
+
+#[test]
 #[ignore = "needs openssl, postgres"]
 fn a_restore_in_place_reports_what_it_undoes_and_raises_crl_numbers() {
     let (postgres, nodes) = (Postgres::start(), start(""));

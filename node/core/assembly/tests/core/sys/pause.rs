@@ -68,3 +68,22 @@ fn a_drill_is_never_resumed_and_calls_nothing() {
         assert_eq!((later.cause(), later.is_copy()), (Some("drill"), true));
     }
 }
+
+#[test]
+fn the_commit_of_a_restore_revokes_newer_batch_tokens_and_a_pause_keeps_that() {
+    let bench = Bench::new();
+    let issue = || {
+        bench.advance_clock_ms(1);
+        let token = bench.create_token(&json!({"type": "batch", "policies": ["default"]}));
+        bench.write("secret/data/later", &json!({"data": {"a": "b"}})).unwrap();
+        token
+    };
+    let (older, backup, newer) = (issue(), bench.back_up(), issue());
+    bench.restore(backup);
+    let tokens = [older, newer, issue()];
+    let valid = || tokens.each_ref().map(|token| bench.is_valid_token(token));
+    assert_eq!(valid(), [true, false, true]);
+    bench.write("sys/pause", &json!({})).unwrap();
+    bench.restore(bench.back_up());
+    assert_eq!(valid(), [true, false, true]);
+}

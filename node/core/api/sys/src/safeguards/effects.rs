@@ -26,6 +26,12 @@ struct Row {
 
 const EFFECTS: &[Row] = &[
     Row {
+        name: "new-key-in-trial",
+        when: "During the trial after an import, a request stores a key that Vault lacks",
+        off: "It succeeds with a warning",
+        on: "It is refused until `operator resume -end-trial`",
+    },
+    Row {
         name: "restore-without-room",
         when: "A restore has no room to keep the state that it replaces",
         off: "It continues with a warning",

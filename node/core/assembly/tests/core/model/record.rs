@@ -7,7 +7,7 @@ use serde_json::Value;
 use super::cluster::text;
 use super::dice::Dice;
 use super::setup::Namespace;
-use super::timeline::{Acknowledged, Revocation};
+use super::timeline::Acknowledged;
 
 /// Identifies a credential. It comes from the seed of its step, so shrinking does not change it.
 pub(super) type Id = u64;

@@ -81,8 +81,6 @@ pub(super) struct Checkpoint {
 
 /// What was acknowledged after a checkpoint, and was still in effect when the cluster went back.
 pub(super) struct Lost {
-    /// The credentials that the earlier state had not issued yet.
-    pub(super) credentials: BTreeSet<Id>,
     pub(super) revocations: BTreeSet<Revocation>,
     pub(super) writes: Vec<Write>,
     pub(super) leases: Vec<Credential>,
@@ -129,7 +127,7 @@ impl Checkpoint {
         revocations.extend(revoked.copied().map(Revocation::Credential));
         let writes = now.writes.difference(&then.writes).filter(|it| secrets::has(world, it));
         let newer = record.credentials.iter().filter(|it| !self.has_issued(record, it));
-        let leases = newer.clone().filter(|it| {
+        let leases = newer.filter(|it| {
             it.kind == Kind::Lease
                 && !record.discarded.contains(&it.id)
                 && world.cluster.database.has(&it.secret)
@@ -138,7 +136,6 @@ impl Checkpoint {
         let blocks = now.blocks.difference(&then.blocks);
         let blocks = blocks.filter(|it| it.set_on == Some(it.path) && it.cause.is_none());
         Lost {
-            credentials: newer.map(|it| it.id).collect(),
             revocations,
             writes: writes.copied().collect(),
             leases: leases.cloned().collect(),

@@ -4,6 +4,7 @@ mod credentials;
 mod edits;
 mod logins;
 mod objects;
+mod restores;
 mod sequences;
 mod trashed;
 

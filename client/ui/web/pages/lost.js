@@ -32,13 +32,23 @@ function row({ id, path, kind, version }) {
   };
   const restore = () => {
     const overwrite = checkbox("Replace the current object, if there is one");
+    const merge = checkbox("Apply only the settings that the old cluster alone changed");
+    const undelete = checkbox("Restore it although this cluster has deleted it");
     const wider = checkbox("Allow wider access than in the old cluster");
     // The choice appears only when the server has named what is missing.
     const agreement = div("stack slot");
-    const effect = version ? muted("It becomes the secret's newest version.") : overwrite.element;
+    const effect = version
+      ? [muted("It becomes the secret's newest version.")]
+      : [merge.element, overwrite.element];
     return dialog(`Restore ${path}`, () =>
-      form("Restore", [effect, agreement], async () => {
-        const body = { id, overwrite: overwrite.value(), allow_wider_access: wider.value() };
+      form("Restore", [...effect, undelete.element, agreement], async () => {
+        const body = {
+          id,
+          merge: merge.value(),
+          overwrite: overwrite.value(),
+          undelete: undelete.value(),
+          allow_wider_access: wider.value(),
+        };
         const response = await write(route("restore"), body).catch((error) => {
           if (error.message.includes("allow_wider_access")) fill(agreement, wider.element);
           throw error;

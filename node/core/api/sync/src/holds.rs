@@ -101,7 +101,9 @@ impl Holds {
     fn against_write(&self, reader: &Reader<'_>, item: &Item, wanted: &Wanted) -> Option<Held> {
         let age = compare_with_epoch(reader, wanted);
         // A new version may have left one of its keys as it was.
-        if self.review.is_released || age.is_some_and(Ordering::is_gt) && wanted.origin.key.is_none() {
+        if self.review.is_released
+            || age.is_some_and(Ordering::is_gt) && wanted.origin.key.is_none()
+        {
             return None;
         }
         let stored = self.rows.get(&item.name);
@@ -109,9 +111,7 @@ impl Holds {
             Some(hold) if hold.old == wanted.fingerprint => true,
             Some(hold) => age.map_or(hold.old == UNKNOWN, Ordering::is_lt),
             // The lost history may have synced a source that was added here only later.
-            None => {
-                !self.review.is_exact && !item.is_claimed && age.is_some_and(Ordering::is_le)
-            }
+            None => !self.review.is_exact && !item.is_claimed && age.is_some_and(Ordering::is_le),
         };
         is_old.then(|| {
             let Hold { copy, is_verified, .. } = stored.cloned().unwrap_or_default();
@@ -156,7 +156,9 @@ impl Holds {
             let (item, earlier) =
                 (reader.setup.item(name, items.get(name).copied()), self.rows.get(name));
             let hold = match inventory.holder(&item) {
-                Some(wanted) if compare_with_epoch(reader, wanted).is_some_and(Ordering::is_gt) => return None,
+                Some(wanted) if compare_with_epoch(reader, wanted).is_some_and(Ordering::is_gt) => {
+                    return None;
+                }
                 Some(wanted) => of_value(&item, wanted),
                 None if !item.is_claimed || earlier.is_some_and(|it| it.old.is_empty()) => {
                     return None;
@@ -261,7 +263,8 @@ pub(crate) fn first_names(names: &BTreeSet<String>) -> String {
 /// such a value counts as old.
 fn compare_with_epoch(reader: &Reader<'_>, wanted: &Wanted) -> Option<Ordering> {
     let is_past = |ms: &u64| *ms <= reader.now_ms.saturating_add(READ_MS_MAX);
-    let (written_ms, began_ms) = (wanted.written_ms?, Some(reader.setup.epoch.began_ms).filter(is_past)?);
+    let (written_ms, began_ms) =
+        (wanted.written_ms?, Some(reader.setup.epoch.began_ms).filter(is_past)?);
     Some(if is_past(&written_ms) { written_ms.cmp(&began_ms) } else { Ordering::Less })
 }
 

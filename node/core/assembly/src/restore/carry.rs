@@ -15,7 +15,7 @@ const CLUSTER_SECRETS: &[&str] = &[FEATURE_LEVEL_RECORD, safeguards::RECORD];
 type Step = fn(replaced: &Kernel, restored: &Kernel) -> Result<Vec<String>, Error>;
 
 /// An asynchronous step runs under [`block_on`].
-const STEPS: &[Step] = &[audit_anchors, rekey_responses];
+const STEPS: &[Step] = &[audit_anchors, rekey_responses, sync_holds];
 
 /// Copies the [`CLUSTER_SECRETS`]. It runs before the repair, which depends on them.
 pub(super) fn settings(replaced: &Kernel, restored: &Kernel) -> Result<(), Error> {
@@ -42,6 +42,11 @@ fn audit_anchors(replaced: &Kernel, restored: &Kernel) -> Result<Vec<String>, Er
         block_on(update(&restored.barrier, |tx, _| rows::write(tx, &row, &node)))?;
     }
     Ok(Vec::new())
+}
+
+/// Keeps the records of what each sync destination has, and holds the copies that are newer.
+fn sync_holds(replaced: &Kernel, restored: &Kernel) -> Result<Vec<String>, Error> {
+    block_on(Box::pin(conclave_sync::internal::carry(replaced, restored)))
 }
 
 /// Deletes the responses of namespace rekeys whose shares have been used since the backup.

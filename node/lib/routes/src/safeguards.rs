@@ -2,6 +2,7 @@
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
 use crate::Method::{Get, Post};
 use crate::Route;
@@ -14,11 +15,12 @@ pub const WRITE: Route<SafeguardsRequest, Safeguards> = Route::new(Post, PATH);
 
 const PATH: &str = "sys/config/safeguards";
 
-/// The new setting.
+/// The new setting. The handler parses `enabled`, because an empty string must not count as false.
 #[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct SafeguardsRequest {
     /// Whether the safer defaults apply. Required.
-    pub enabled: Option<Boolean>,
+    #[schemars(with = "Boolean")]
+    pub enabled: Option<Value>,
     /// Only check that the setting can be changed.
     pub dry_run: Option<Boolean>,
 }

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use anyhow::{Context, ensure};
 use conclave_mount::Operation;
-use conclave_routes::fields::{Boolean, DurationMs, StringList};
+use conclave_routes::fields::{DurationMs, StringList};
 use conclave_routes::people::{self, InviteRequest};
 use conclave_routes::safeguards::{self, SafeguardsRequest};
 use conclave_runtime::Plugins;
@@ -126,7 +126,7 @@ impl Plan {
         let invitation = people::INVITE.call(&[&self.admin], &invitation);
         let mut requests = vec![request("secrets", "sys/mounts/secret", store)];
         if self.safeguards {
-            let on = SafeguardsRequest { enabled: Some(Boolean(true)), dry_run: None };
+            let on = SafeguardsRequest { enabled: Some(true.into()), dry_run: None };
             let on = safeguards::WRITE.call(&[], &on);
             requests.push(request("safeguards", &on.path, on.parameters));
         }

@@ -38,7 +38,7 @@ impl Safeguards {
         let enabled = setting == Setting::On;
         let (action, wanted) = ("changing safeguards", name(enabled));
         let call = |dry_run: bool| {
-            let (enabled, dry_run) = (Some(Boolean(enabled)), Some(Boolean(dry_run)));
+            let (enabled, dry_run) = (Some(enabled.into()), Some(Boolean(dry_run)));
             WRITE.call(&[], &SafeguardsRequest { enabled, dry_run })
         };
         // `-output-curl-string` prints the first request, which must then be the change itself.

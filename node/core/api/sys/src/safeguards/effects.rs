@@ -38,6 +38,12 @@ const EFFECTS: &[Row] = &[
         on: "It is refused without `-discard-replaced`",
     },
     Row {
+        name: "restore-before-rekey",
+        when: "A restore goes back to before a rekey or a change of seal",
+        off: "The backup's seal and shares apply again, unless you pass `-keep-seal`",
+        on: "The current ones stay, unless you pass `-keep-seal=false`",
+    },
+    Row {
         name: "restore-deleted-object",
         when: "`lost-writes restore` would bring back an object that this cluster has deleted",
         off: "It restores the object with a warning",

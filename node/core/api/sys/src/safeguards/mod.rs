@@ -21,7 +21,10 @@ fn read(cx: &mut Context<'_>) -> Result<Data<Safeguards>, Error> {
 }
 
 fn write(cx: &mut Context<'_>, body: SafeguardsRequest) -> Result<Data<Safeguards>, Error> {
-    let Some(Boolean(enabled)) = body.enabled else {
+    // An empty boolean is usually false. Here, an unset shell variable would turn safeguards off.
+    let enabled = body.enabled.filter(|value| value.as_str().map(str::trim) != Some(""));
+    let Some(Boolean(enabled)) = enabled.and_then(|value| serde_json::from_value(value).ok())
+    else {
         return Err(Error::invalid("'enabled' is required: true or false"));
     };
     if enabled != safeguards::is_on(cx.tx)? {

@@ -16,7 +16,7 @@ use crate::engine_host::jobs;
 use crate::mounts::{MountRecord, MountStorage, disabled};
 use crate::policy_store::{self, PolicyRecord};
 use crate::transaction::{self, READ_BATCH, update};
-use crate::{Error, ErrorCode, Kernel, errors, leases, rows, tokens};
+use crate::{Error, ErrorCode, Kernel, cluster_secrets, errors, leases, rows, tokens, trash};
 
 /// How long a set-back waits for running jobs, which would schedule their next run by the old time.
 const DRAIN_TIME_MAX: Duration = Duration::from_secs(10);
@@ -115,7 +115,12 @@ impl Pass<'_> {
     /// Jobs have no date of their own, so those that were written up to `revision` are moved.
     async fn run(&self, revision: u64) -> Result<(), Error> {
         let (kernel, root) = (self.kernel, NamespaceId::ROOT);
-        update(&kernel.barrier, |tx, _| tokens::discarded::set_back(tx, self.step_at(tx))).await?;
+        update(&kernel.barrier, |tx, _| {
+            let step = self.step_at(tx);
+            correct_trash(tx, step)?;
+            tokens::discarded::set_back(tx, step)
+        })
+        .await?;
         self.walk(root, parent(rows::restored_namespace(&[0])), &correct_restore).await?;
         self.walk(root, rows::tokens(), &correct_token).await?;
         self.walk(root, rows::leases(), &leases::set_back).await?;
@@ -250,6 +255,16 @@ fn correct_restore(tx: &mut Transaction, step: SetBack, name: &str) -> Result<()
     let row = below(&parent(rows::restored_namespace(&[0])), name);
     match rows::read::<u64>(tx, &row)?.filter(|ms| step.is_wrong(*ms)) {
         Some(restored_ms) => rows::write(tx, &row, &step.event(restored_ms)),
+        None => Ok(()),
+    }
+}
+
+/// Corrects the time before which deletions have expired, which would otherwise include new ones.
+fn correct_trash(tx: &mut Transaction, step: SetBack) -> Result<(), Error> {
+    let stored = cluster_secrets::get(tx, trash::EXPIRED_RECORD)?;
+    let expired_ms = stored.and_then(|it| it.first_chunk().copied()).map(u64::from_be_bytes);
+    match expired_ms.filter(|ms| step.is_wrong(*ms)) {
+        Some(ms) => cluster_secrets::put(tx, trash::EXPIRED_RECORD, &step.event(ms).to_be_bytes()),
         None => Ok(()),
     }
 }

@@ -31,6 +31,10 @@ pub const DISK_FULL_WARNING: &str = "the disk is full, so this deletion is perma
 /// The cluster secret with the retention. Without it, as after an upgrade, the trash is off.
 const RETENTION_RECORD: &str = "trash-retention";
 
+/// The cluster secret with the time before which deletions expired under an earlier retention.
+#[doc(hidden)]
+pub const EXPIRED_RECORD: &str = "trash-expired";
+
 const RETENTION_MS_DEFAULT: u64 = 7 * 24 * 3_600_000;
 
 /// Longer display names are truncated.

@@ -8,7 +8,7 @@ use conclave_x509::Serial;
 
 use crate::catalog::{self, Catalog, CatalogRecord, ISSUING};
 use crate::error::Result;
-use crate::fields::now;
+use crate::fields::erasure_time;
 use crate::store::revocations::{self, Shard};
 use crate::store::{self, Stored, expiry};
 use crate::{acme, crl};
@@ -39,7 +39,7 @@ fn certificate(cx: &mut Context<'_>, lost: &mut LostRow<'_>, serial: &str) -> Re
     let serial = Serial::from_hex(serial).filter(|_| lost.fate == Fate::Absent);
     let Some(serial) = serial else { return Ok(()) };
     let Some(old) = Stored::read(lost.old.rows(), &serial)? else { return Ok(()) };
-    if old.certificate.not_after < now(cx) || Stored::load(cx, &serial)?.is_some() {
+    if old.certificate.not_after < erasure_time(cx)? || Stored::load(cx, &serial)?.is_some() {
         return Ok(());
     }
     old.clone().save(cx)?;
@@ -60,7 +60,7 @@ fn certificate(cx: &mut Context<'_>, lost: &mut LostRow<'_>, serial: &str) -> Re
 
 fn shard(cx: &mut Context<'_>, lost: &mut LostRow<'_>) -> Result<()> {
     lost.ignore();
-    let (mut own, now) = (cx.load::<Shard>(lost.path)?.unwrap_or_default(), now(cx));
+    let (mut own, now) = (cx.load::<Shard>(lost.path)?.unwrap_or_default(), erasure_time(cx)?);
     let known = BTreeSet::from_iter(own.entries.iter().map(|it| (it.authority, &it.serial)));
     let mut missing = lost.decode::<Shard>()?.unwrap_or_default().entries;
     missing.retain(|it| it.not_after >= now && !known.contains(&(it.authority, &it.serial)));

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use conclave_barrier::{Owner, Path, Transaction};
+use conclave_kernel::internal::clock::SetBacks;
 use conclave_kernel::wall_time::WallTime;
 use conclave_kernel::{Error, Kernel, rows};
 use conclave_routes::history;
@@ -95,6 +96,28 @@ impl Runs {
         let Batch { run: id, sequence, is_last: is_closed, .. } = *batch;
         self.by_node.insert(node.to_owned(), Run { id, sequence, complete_ms, is_closed });
         rows::write(tx, &row("runs"), &self).map(|()| true)
+    }
+
+    /// Corrects the runs and gaps that are dated in the future after the time was set back.
+    pub(crate) fn corrected(mut self, tx: &mut Transaction) -> Result<Self, Error> {
+        let (set_backs, now_ms) = (SetBacks::load(tx.view().as_ref())?, tx.view().stamped_ms());
+        if set_backs.steps.is_empty() {
+            return Ok(self);
+        }
+        let correct = |times: Vec<&mut u64>| {
+            let is_wrong = times.iter().any(|ms| set_backs.event(**ms, now_ms) != **ms);
+            times.into_iter().for_each(|ms| *ms = set_backs.event(*ms, now_ms));
+            is_wrong
+        };
+        let mut gaps: Gaps = rows::read(tx, &row("gaps"))?.unwrap_or_default();
+        if correct(gaps.all.iter_mut().flat_map(|it| [&mut it.from_ms, &mut it.to_ms]).collect()) {
+            rows::write(tx, &row("gaps"), &gaps)?;
+        }
+        let runs = self.by_node.values_mut().map(|run| &mut run.complete_ms);
+        if correct(runs.chain([&mut self.since_ms, &mut self.origins_ms]).collect()) {
+            rows::write(tx, &row("runs"), &self)?;
+        }
+        Ok(self)
     }
 
     /// Removes the runs of the nodes that are not in `members`. A run that was not closed becomes a

@@ -175,7 +175,8 @@ impl History {
         let kernel = self.kernel()?;
         let mut probe = kernel.transaction();
         let update_runs = |tx: &mut Transaction, now_ms| {
-            Runs::load(tx)?.with_origins(&kernel, tx, now_ms)?.retire(tx, members, now_ms)
+            let runs = Runs::load(tx)?.corrected(tx)?;
+            runs.with_origins(&kernel, tx, now_ms)?.retire(tx, members, now_ms)
         };
         update_runs(&mut probe, 0)?;
         let (are_outdated, mut now_ms) = (!probe.is_empty(), probe.view().stamped_ms());

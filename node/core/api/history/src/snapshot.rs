@@ -51,25 +51,21 @@ impl<'a> Reader<'a> {
         let (config, runs, head) = (Config::load(tx)?, Runs::load(tx)?, Head::load(tx)?);
         let is_recording = config.enabled && history_of(kernel).is_some() && runs.since_ms > 0;
         let mut memory = report.part(0)?;
-        let set_backs = SetBacks::load(tx.view().as_ref())?;
-        let corrected = |ms| set_backs.event(ms, wall.cluster_ms);
-        let mut gaps = runs.gaps(tx, &self.flushed, wall.cluster_ms)?;
-        for gap in &mut gaps {
-            (gap.from_ms, gap.to_ms) = (corrected(gap.from_ms), corrected(gap.to_ms));
-        }
+        let expired_ms =
+            SetBacks::load(tx.view().as_ref())?.event(head.expired_ms, wall.cluster_ms);
         let oldest_ms =
             clock::erasure_ms_at(tx, wall.cluster_ms)?.saturating_sub(config.retention_ms);
         Ok(Snapshot {
-            gaps,
+            gaps: runs.gaps(tx, &self.flushed, wall.cluster_ms)?,
             segments: Segments::all(kernel, tx, &mut memory).await?,
             memory,
             mounts: Mounts::load(kernel, tx, report)?,
-            first_ms: corrected(runs.since_ms),
+            first_ms: runs.since_ms,
             origins_ms: if runs.origins_ms > 0 { runs.origins_ms } else { wall.cluster_ms },
             disabled: (config.resumed_ms > 0)
                 .then(|| Gap::new(Reason::Disabled, "", config.stopped_ms, config.resumed_ms)),
             started_ms: is_recording.then(|| runs.since_ms.max(config.resumed_ms)),
-            expired_ms: corrected(head.expired_ms).max(oldest_ms),
+            expired_ms: expired_ms.max(oldest_ms),
             head,
             wall,
         })

@@ -2,6 +2,7 @@
 //!
 //! The sweep keeps expired tokens while a member is unreachable, so a deletion is a revocation.
 
+use conclave_kernel::internal::clock;
 use conclave_kernel::tokens::tidy::{self, TidyRequest};
 use conclave_kernel::tokens::{self, TokenRecord};
 use conclave_kernel::{Error, errors, leases, rows};
@@ -50,7 +51,7 @@ pub(crate) async fn repair(cx: &mut AreaContext<'_>, lost: &mut LostRow<'_>) -> 
         }
         Some(_) => return Ok(()),
     };
-    if current.lives(cx.now_ms) {
+    if current.lives(clock::erasure_ms_at(cx.tx, cx.now_ms)?) {
         let object = format!("auth/token/accessors/{}", current.accessor);
         lost.report(findings::repaired(&object, consequence).in_namespace(current.namespace()?.0));
     }
@@ -65,11 +66,14 @@ fn unknown(
     hash: &[u8; 32],
     old: &TokenRecord,
 ) -> Result<(), Error> {
-    if old.is_tombstone(cx.now_ms) {
+    if old.is_tombstone(clock::erasure_ms_at(cx.tx, cx.now_ms)?) {
         tokens::put(cx.tx, hash, old)?;
         let consequence = "The batch tokens, wrapping tokens and sign-ins that the old cluster ended are refused here too.";
         lost.report(findings::repaired("auth/token/revoke", consequence));
-    } else if lost.fate == Fate::Absent && old.has_accessor() && old.lives(cx.now_ms) {
+    } else if lost.fate == Fate::Absent
+        && old.has_accessor()
+        && old.lives(clock::erasure_ms_at(cx.tx, cx.now_ms)?)
+    {
         let consequence =
             "Tokens that only the old cluster issued are invalid; their clients must log in again.";
         lost.report(Finding::new(

@@ -75,7 +75,9 @@ impl LedgerView for AdaptedView {
     }
 
     fn stamped_ms(&self) -> u64 {
-        self.view.stamped_ms()
+        // A backup may be dated by a wrong clock.
+        let now_ms = self.promotion.map_or(u64::MAX, |(_, began)| began.leader_ms);
+        self.view.stamped_ms().min(now_ms)
     }
 
     fn epoch(&self) -> u64 {

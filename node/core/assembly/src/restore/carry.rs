@@ -1,8 +1,10 @@
 //! What describes the cluster rather than its data, and so outlives a restore in place.
 
+use conclave_barrier::ledger::Write;
 use conclave_kernel::audit_devices::read_anchors;
 use conclave_kernel::feature_level::FEATURE_LEVEL_RECORD;
 use conclave_kernel::internal::safeguards;
+use conclave_kernel::internal::{clock, tend_clock};
 use conclave_kernel::transaction::update;
 use conclave_kernel::{Error, Kernel, cluster_secrets, rows};
 use conclave_lost_writes::internal::block_on;
@@ -27,6 +29,24 @@ pub(super) fn settings(replaced: &Kernel, restored: &Kernel) -> Result<(), Error
         }
         Ok(())
     }))
+}
+
+/// Copies the clock hold and the set-backs, and corrects a backup from a wrong time. It runs before
+/// the repair, which compares the times of both states.
+pub(super) fn time(
+    replaced: &Kernel,
+    restored: &Kernel,
+    backup_ms: u64,
+    now_ms: u64,
+) -> Result<(), Error> {
+    let (view, ledger) = (replaced.barrier.ledger().view(), restored.barrier.ledger());
+    let rows = clock::Restored::plan(&*view, backup_ms, true, now_ms, replaced.wall_ms()).rows;
+    let writes =
+        Vec::from_iter(rows.into_iter().map(|(key, value)| Write { key, value: Some(value) }));
+    if !writes.is_empty() {
+        block_on(clock::store(ledger.as_ref(), &*ledger.view(), writes))?;
+    }
+    block_on(Box::pin(tend_clock(restored)))
 }
 
 /// Runs the [`STEPS`], and collects their warnings.

@@ -88,6 +88,7 @@ pub fn merge(core: &Core, copy: Arc<dyn Ledger>, restore: &Replacing<'_>) -> Res
     let pipeline = open_pipeline(replaced, barrier)?;
     let restored = &*pipeline.kernel;
     carry::settings(replaced, restored)?;
+    carry::time(replaced, restored, restore.backup.stamped_ms, restore.now_ms)?;
 
     let Replacing { node, file, branch, fork, .. } = *restore;
     let source =

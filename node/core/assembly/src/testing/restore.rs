@@ -46,8 +46,7 @@ impl Bench {
         let mut time =
             clock::Restored::plan(&*own, view.stamped_ms(), true, self.now_ms(), wall_ms);
         merged.warnings.append(&mut time.warnings);
-        time.rows.extend([(Pause::key(), ancestry.row_with(pause)), lineage]);
-        self.ledger.restore_from(&copy, time.rows);
+        self.ledger.restore_from(&copy, [(Pause::key(), ancestry.row_with(pause)), lineage]);
         finish(self.barrier.maintain()).unwrap();
         Ok(shown(merged))
     }

@@ -62,7 +62,7 @@ pub(super) struct RestorePlan {
     pub(super) seal: BackupSeal,
     pub(super) pause: Pause,
     ancestry: Ancestry,
-    /// The clock hold and the set-backs after the restore.
+    /// The clock hold and the set-backs after the restore. A merge writes them itself.
     clock_rows: Vec<(Key, Bytes)>,
     /// The file that has the running state. Dropping the plan deletes it.
     pub(super) kept: Option<ReplacedFile>,
@@ -217,7 +217,7 @@ impl RestorePlan {
             (Pause::key(), self.ancestry.row_with(self.pause)),
             (Lineage::key(), lineage.encode_to_vec().into()),
         ];
-        [&rows[..], &self.clock_rows].concat()
+        [&rows[..], if self.merged.is_some() { &[] } else { &self.clock_rows[..] }].concat()
     }
 
     /// Leaves the kept file on this node, because the restore has taken effect, or may have.

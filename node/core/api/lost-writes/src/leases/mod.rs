@@ -10,6 +10,7 @@ mod plugins;
 
 use conclave_kernel::Error;
 use conclave_kernel::expiration::{LeaseId, RevocationRecord, enqueue, is_below, lease_prefix};
+use conclave_kernel::internal::clock;
 use conclave_kernel::leases::{self, LeaseRecord, OutgoingRecord};
 use conclave_mount::repair::{Fate, Finding, LostRow, Severity, Status};
 
@@ -97,7 +98,9 @@ fn adopt(
         "The old cluster issued this lease through a mount or connection that this cluster lacks."
     } else if !owner::resolve(cx, lost, &mut lease)? {
         "The old cluster issued this lease, and its token has expired or was revoked."
-    } else if lease.expires_ms <= cx.now_ms || is_being_revoked(lost, id, &lease)? {
+    } else if lease.expires_ms <= clock::erasure_ms_at(cx.tx, cx.now_ms)?
+        || is_being_revoked(lost, id, &lease)?
+    {
         "The old cluster issued this lease, and it has ended."
     } else {
         leases::adopt(cx.tx, id, &lease)?;

@@ -1,5 +1,6 @@
 //! Finds the token whose end revokes an adopted lease.
 
+use conclave_kernel::internal::clock;
 use conclave_kernel::leases::LeaseRecord;
 use conclave_kernel::tokens::{self, TokenRecord};
 use conclave_kernel::{Error, rows};
@@ -28,9 +29,9 @@ pub(super) fn resolve(
             return Ok(depth > 0);
         }
         if !is_lost {
-            return tokens::is_valid(cx.tx, &token, cx.now_ms);
+            return tokens::is_valid(cx.tx, &token, clock::erasure_ms_at(cx.tx, cx.now_ms)?);
         }
-        if !token.lives(cx.now_ms) {
+        if !token.lives(clock::erasure_ms_at(cx.tx, cx.now_ms)?) {
             return Ok(false);
         }
         if token.expires_ms > 0 {

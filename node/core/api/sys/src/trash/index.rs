@@ -17,9 +17,6 @@ pub(super) const LEAD_MS_MAX: u64 = 3_600_000;
 /// Sorts after every ID.
 pub(super) const END: &str = "~";
 
-/// The cluster secret with the time before which deletions expired under an earlier retention.
-const EXPIRED_RECORD: &str = "trash-expired";
-
 /// The levels of directories above an entry.
 const DEPTH: usize = 2;
 
@@ -66,13 +63,12 @@ pub(super) fn first_unexpired(tx: &mut Transaction, now_ms: u64) -> Result<Strin
 pub(super) fn settle_expiry(tx: &mut Transaction, now_ms: u64) -> Result<(), Error> {
     let now_ms = clock::erasure_ms_at(tx, now_ms)?;
     let time_ms = now_ms.saturating_sub(trash::retention_ms(tx)?).max(expired_ms(tx)?);
-    cluster_secrets::put(tx, EXPIRED_RECORD, &time_ms.to_be_bytes())
+    cluster_secrets::put(tx, trash::EXPIRED_RECORD, &time_ms.to_be_bytes())
 }
 
 fn expired_ms(tx: &mut Transaction) -> Result<u64, Error> {
-    let bytes = cluster_secrets::get(tx, EXPIRED_RECORD)?;
-    let ms = bytes.and_then(|bytes| bytes.first_chunk().copied()).map_or(0, u64::from_be_bytes);
-    Ok(clock::SetBacks::load(tx.view().as_ref())?.event(ms, tx.view().stamped_ms()))
+    let bytes = cluster_secrets::get(tx, trash::EXPIRED_RECORD)?;
+    Ok(bytes.and_then(|bytes| bytes.first_chunk().copied()).map_or(0, u64::from_be_bytes))
 }
 
 /// Lists up to `limit` of the IDs in `range`, from the index [`ENTRIES`] or [`GUARDS`].

@@ -291,6 +291,8 @@ fn a_restore_under_a_wrong_time_warns_and_erases_nothing() {
         let bench = bench();
         let before = Issued::new(&bench, "before");
         let backup = bench.back_up();
+        bench.wait_ms(1);
+        let later = bench.issue_lease("db/keys/3600");
         bench.step_wall_clock_ms(YEAR_MS);
         if was_confirmed {
             post(&bench, CONFIRM, json!({}));
@@ -301,7 +303,10 @@ fn a_restore_under_a_wrong_time_warns_and_erases_nothing() {
         erase(&bench);
         post(&bench, SET_BACK, json!({}));
         erase(&bench);
-        before.assert_live(&bench, true);
+        // A lease that was revoked stays so, because its credential is gone.
+        assert_eq!([&before.lease, &later].map(|id| bench.has_lease(id)), [!was_confirmed; 2]);
+        assert!(before.tokens.iter().all(|token| bench.is_valid_token(token)));
+        assert_eq!(bench.read("secret/data/before").unwrap()["data"]["a"], 1);
     }
 }
 

@@ -22,6 +22,7 @@ mod plugin;
 mod provider_login;
 mod regions;
 mod replica;
+mod restore;
 mod rewrites;
 mod scale;
 mod sdk;
@@ -112,6 +113,8 @@ enum Command {
     Regions(regions::Arguments),
     /// Time from the start of a new read replica until it serves every secret.
     Replica(replica::Arguments),
+    /// The time of a restore that keeps the state that it replaces, beside one that discards it.
+    Restore(restore::Arguments),
     /// Disk use while 50 MiB of secrets are rewritten on small volumes.
     Rewrites(rewrites::Arguments),
     /// Requests, memory, disk, backup, join, restart and failover with millions of secrets.
@@ -178,6 +181,7 @@ async fn main() -> anyhow::Result<()> {
         Some(Command::Plugin(arguments)) => plugin::run(arguments).await,
         Some(Command::Regions(arguments)) => regions::run(&arguments),
         Some(Command::Replica(arguments)) => replica::run(arguments).await,
+        Some(Command::Restore(arguments)) => restore::run(arguments).await,
         Some(Command::Rewrites(arguments)) => rewrites::run(arguments).await,
         Some(Command::Scale(arguments)) => scale::run(arguments).await,
         Some(Command::Sync(arguments)) => sync::run(arguments).await,

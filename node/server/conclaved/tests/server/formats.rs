@@ -74,7 +74,7 @@ fn the_files_of_version_0_3_0_remain_readable() -> anyhow::Result<()> {
     check_fixture("6-released")
 }
 
-/// A node caches that its cluster is upgraded, which a restore can undo.
+/// A node caches that its cluster is upgraded, which a restore that discards its state undoes.
 #[test]
 fn the_feature_level_rises_again_after_each_restore_of_an_older_backup() -> anyhow::Result<()> {
     let (expected, base, config) = unpack("5-released")?;
@@ -87,7 +87,7 @@ fn the_feature_level_rises_again_after_each_restore_of_an_older_backup() -> anyh
         });
         let state = root.get("sys/storage/raft/autopilot/state");
         assert_eq!(state["data"]["feature_level"], FEATURE_LEVEL);
-        crate::rollbacks::restore(&root, &backup);
+        crate::rollbacks::restore_with(&root, "?discard_replaced=true", &backup);
     }
     Ok(())
 }

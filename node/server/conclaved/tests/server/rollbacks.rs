@@ -5,20 +5,31 @@ use std::thread;
 use conclave_testkit::{Api, Cluster};
 use serde_json::{Value, json};
 
-use crate::nodes::CONCLAVED;
+use crate::nodes::{self, CONCLAVED};
 
 #[test]
-fn a_key_that_clients_use_during_a_restore_survives_or_has_its_name_reserved() {
+fn a_key_that_clients_use_during_a_restore_survives() {
+    encrypt_during_restores("", |decrypts, _| decrypts);
+}
+
+#[test]
+fn a_key_that_a_restore_discards_has_its_name_reserved() {
+    encrypt_during_restores("?discard_replaced=true", |decrypts, is_reserved| {
+        decrypts || is_reserved
+    });
+}
+
+fn encrypt_during_restores(query: &str, is_safe: fn(bool, bool) -> bool) {
     let cluster = Cluster::start_program(CONCLAVED.as_ref(), 3);
     let api = cluster.api();
     api.post("sys/mounts/transit", json!({"type": "transit"}));
-    // Only the reservation now keeps version 1 from meaning two keys.
+    // Only the merge or the reservation now keeps version 1 from meaning two keys.
     api.post("transit/config/keys", json!({"count_from_one": true}));
     for round in 0..5 {
         let (backup, old) = (save(&api), format!("key-{round}"));
         let mut acknowledged = vec![encrypt(&api, &old).unwrap()];
         thread::scope(|scope| {
-            let restore = scope.spawn(|| restore(&api, &backup));
+            let restore = scope.spawn(|| restore_with(&api, query, &backup));
             for (number, node) in cluster.nodes.iter().cycle().enumerate() {
                 acknowledged.extend(encrypt(&node.api, &old));
                 acknowledged.extend(encrypt(&node.api, &format!("{old}-{number}")));
@@ -31,7 +42,7 @@ fn a_key_that_clients_use_during_a_restore_survives_or_has_its_name_reserved() {
             let decrypted = api.request("POST", &format!("transit/decrypt/{name}"), ciphertext);
             let reserved =
                 api.request("GET", &format!("transit/reserved-keys/{name}"), Value::Null);
-            assert!(decrypted.0 == 200 || reserved.0 == 200, "{name}: {}", decrypted.1);
+            assert!(is_safe(decrypted.0 == 200, reserved.0 == 200), "{name}: {}", decrypted.1);
         }
     }
 }
@@ -95,6 +106,40 @@ fn a_backup_knows_the_batch_token_of_a_login_just_before_it() {
     }
 }
 
+#[test]
+fn the_shares_of_a_later_rekey_stay_on_request_or_with_safeguards() {
+    for (query, safeguards, keeps) in [
+        ("", false, false),
+        ("?keep_seal=true", false, true),
+        ("", true, true),
+        ("?keep_seal=false", true, false),
+    ] {
+        let directory = tempfile::tempdir().unwrap();
+        let mut node = nodes::start(directory.path(), "node", &json!({}), &[], "");
+        let one = json!({"secret_shares": 1, "secret_threshold": 1});
+        let old = node.init(one.clone()).remove(0);
+        node.unseal(std::slice::from_ref(&old));
+        node.api.retrying(&[503]).post("sys/mounts/kv", json!({"type": "kv"}));
+        let backup = save(&node.api);
+        node.api.post("sys/config/safeguards", json!({"enabled": safeguards}));
+        let nonce = node.api.post("sys/rekey/init", one)["nonce"].take();
+        let rekeyed = node.api.post("sys/rekey/update", json!({"key": old, "nonce": nonce}));
+        let new = rekeyed["keys"][0].as_str().unwrap().to_owned();
+        restore_with(&node.api, query, &backup);
+        node.api.post("kv/after", json!({"a": 1}));
+        let report = node.api.get("sys/storage/raft/region/lost-writes").to_string();
+        assert_eq!(report.contains("sys/rekey"), !keeps, "{report}");
+
+        node.kill().and_then(|()| node.start()).unwrap();
+        node.wait_until_listening();
+        let (working, ended) = if keeps { (new, old) } else { (old, new) };
+        let (api, body) = (node.api.retrying(&[501, 503]), json!({"key": ended}));
+        api.until("PUT", "sys/unseal", body, |response| response.status == 400);
+        node.unseal(&[working]);
+        assert_eq!(node.api.retrying(&[503]).get("kv/after")["data"]["a"], 1);
+    }
+}
+
 /// Returns the key's name and the body of a decryption, if the request succeeds.
 fn encrypt(api: &Api, name: &str) -> Option<(String, Value)> {
     let path = format!("transit/encrypt/{name}");
@@ -102,15 +147,19 @@ fn encrypt(api: &Api, name: &str) -> Option<(String, Value)> {
     (status == 200).then(|| (name.into(), json!({"ciphertext": response["data"]["ciphertext"]})))
 }
 
-fn save(api: &Api) -> Vec<u8> {
+pub(crate) fn save(api: &Api) -> Vec<u8> {
     let response = api.send_raw("GET", SNAPSHOT, &[], &[]).unwrap();
     assert!(response.is_success(), "{response}");
     response.body
 }
 
 pub(crate) fn restore(api: &Api, backup: &[u8]) {
-    let response = api.send_raw("PUT", SNAPSHOT, &[], backup).unwrap();
+    restore_with(api, "", backup);
+}
+
+pub(crate) fn restore_with(api: &Api, query: &str, backup: &[u8]) {
+    let response = api.send_raw("PUT", &format!("{SNAPSHOT}{query}"), &[], backup).unwrap();
     assert!(response.is_success(), "{response}");
 }
 
-const SNAPSHOT: &str = "sys/storage/raft/snapshot";
+pub(crate) const SNAPSHOT: &str = "sys/storage/raft/snapshot";

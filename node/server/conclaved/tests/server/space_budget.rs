@@ -7,6 +7,7 @@ use conclave_testkit::{Node, Signal, wait_until};
 use serde_json::{Value, json};
 
 use crate::nodes;
+use crate::rollbacks::{SNAPSHOT, restore_with, save};
 
 #[test]
 fn rewrites_never_fill_the_disk_and_deletions_free_it() {
@@ -78,6 +79,30 @@ fn a_log_that_leaves_no_room_for_a_snapshot_is_compacted() {
     node.start().unwrap();
     node.wait_until_active();
     (0..39).chain([119]).for_each(|version| assert_stored(&node, version.min(39), version));
+}
+
+#[test]
+fn a_restore_without_room_for_the_replaced_state_warns_or_needs_a_flag() {
+    let directory = tempfile::tempdir().unwrap();
+    let node = start(directory.path(), 288 * MIB);
+    (256..288).for_each(|secret| assert_eq!(write(&node, secret, 0), 204));
+    let (api, backup) = (&node.api, save(&node.api));
+    let send = |suffix| api.send_raw("POST", &format!("{SNAPSHOT}{suffix}"), &[], &backup).unwrap();
+    let why = (0..256).find_map(|secret| {
+        assert_eq!(write(&node, secret, 0), 204, "the disk is full, and still has room");
+        let preview = (secret % 16 == 15).then(|| send("-preview").json())?;
+        preview["data"]["cannot_keep"].as_str().map(str::to_owned)
+    });
+    assert!(why.as_ref().unwrap().contains("disk space"), "{why:?}");
+    assert!(send("-preview").json()["warnings"].to_string().contains("cannot be kept"));
+
+    api.post("sys/config/safeguards", json!({"enabled": true}));
+    let refused = send("");
+    assert!(refused.status == 400 && refused.text().contains("-discard-replaced"), "{refused}");
+    assert_stored(&node, 0, 0);
+    restore_with(api, "?discard_replaced=true", &backup);
+    api.expect(404, "GET", "secret/0", Value::Null);
+    assert!(!node.directory().join("data/replaced").exists());
 }
 
 /// A node with KV version 1 at `secret/`, and without a trash.

@@ -6,6 +6,7 @@ mod clock;
 mod deployment;
 mod first_start;
 mod readiness;
+mod replaced_state;
 mod restores;
 mod revocations;
 mod watchdog;

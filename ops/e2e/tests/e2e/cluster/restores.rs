@@ -193,7 +193,7 @@ fn a_terminal_is_asked_before_a_copy_is_resumed() {
 
 #[test]
 #[ignore = "needs openssl, postgres"]
-fn a_restore_in_place_reports_what_it_undoes_and_raises_crl_numbers() {
+fn a_restore_that_discards_reports_what_it_undoes_and_raises_crl_numbers() {
     let (postgres, nodes) = (Postgres::start(), start(""));
     let api = nodes.api(1);
     mount_database(&api, &postgres, "24h");
@@ -224,9 +224,8 @@ fn a_restore_in_place_reports_what_it_undoes_and_raises_crl_numbers() {
         "issued_credentials": {"count": 1, "names": [lease]},
     });
     let restore = |flags: &str| -> Value {
-        cli(&nodes, &format!("operator snapshot restore -format=json {flags} {backup}"))
-            .parse()
-            .unwrap()
+        let command = "operator snapshot restore -discard-replaced -format=json";
+        cli(&nodes, &format!("{command} {flags} {backup}")).parse().unwrap()
     };
     let numbers = || ["crl", "crl/delta"].map(|path| crl_number(&nodes, path));
     let before = numbers();
@@ -237,7 +236,7 @@ fn a_restore_in_place_reports_what_it_undoes_and_raises_crl_numbers() {
         |path: &str| api.send_raw("POST", &format!("sys/storage/raft/{path}"), &[], &file).unwrap();
     assert_eq!(post("snapshot?dry_run=true").status, 400);
     assert_eq!(post("snapshot?resume=maybe").status, 400);
-    assert_eq!(post("snapshot-preview").json()["data"]["undone"], undone);
+    assert_eq!(post("snapshot-preview?discard_replaced=true").json()["data"]["undone"], undone);
     assert_eq!(numbers(), before, "a preview changes nothing");
 
     let report = restore("");
@@ -257,7 +256,7 @@ fn a_restore_in_place_reports_what_it_undoes_and_raises_crl_numbers() {
 
 #[test]
 #[ignore = "needs postgres"]
-fn a_restore_in_place_reserves_key_names_and_warns_of_old_passwords() {
+fn a_restore_that_discards_reserves_key_names_and_warns_of_old_passwords() {
     let (postgres, nodes) = (Postgres::start(), start(""));
     let api = nodes.api(1);
     mount_database(&api, &postgres, "24h");
@@ -267,9 +266,10 @@ fn a_restore_in_place_reserves_key_names_and_warns_of_old_passwords() {
     let encrypt = || api.request("POST", "transit/encrypt/orders", json!({"plaintext": "YQ=="}));
     assert_eq!(encrypt().0, 200);
 
+    let command = format!("operator snapshot restore -discard-replaced {backup}");
     // A client that keeps encrypting would create the key again.
     let output = std::thread::scope(|scope| {
-        let restore = scope.spawn(|| cli(&nodes, &format!("operator snapshot restore {backup}")));
+        let restore = scope.spawn(|| cli(&nodes, &command));
         while !restore.is_finished() {
             encrypt();
         }
@@ -361,7 +361,7 @@ fn the_attempt_that_wrote_a_restored_backup_is_not_in_progress() {
     assert_eq!(cli(&new, "status -field=paused"), "true");
 }
 
-fn start(config: &str) -> Deployment {
+pub(super) fn start(config: &str) -> Deployment {
     let mut nodes = Deployment::new(&[], config);
     nodes.start(1);
     nodes.wait(1, "sys/mounts", |_| true);
@@ -375,18 +375,18 @@ fn schedule(directory: &Path) -> String {
     )
 }
 
-fn cli(nodes: &Deployment, arguments: &str) -> String {
+pub(super) fn cli(nodes: &Deployment, arguments: &str) -> String {
     run(nodes.command(built("conclave"), 1).args(arguments.split_whitespace()))
 }
 
-fn save(nodes: &Deployment) -> String {
+pub(super) fn save(nodes: &Deployment) -> String {
     let file = nodes.path("backup.snap").display().to_string();
     cli(nodes, &format!("operator snapshot save {file}"));
     file
 }
 
 /// A dynamic role, and a static role and a root password that rotate with this period.
-fn mount_database(api: &Api, postgres: &Postgres, period: &str) {
+pub(super) fn mount_database(api: &Api, postgres: &Postgres, period: &str) {
     let users = "CREATE ROLE service LOGIN; CREATE ROLE admin LOGIN SUPERUSER PASSWORD 'initial'";
     postgres.query(users).expect("the users are created");
     api.post("sys/mounts/database", json!({"type": "database"}));
@@ -401,7 +401,7 @@ fn mount_database(api: &Api, postgres: &Postgres, period: &str) {
     api.post("database/static-roles/service", role);
 }
 
-fn crl_number(nodes: &Deployment, path: &str) -> u64 {
+pub(super) fn crl_number(nodes: &Deployment, path: &str) -> u64 {
     let file = nodes.path("crl.der");
     let crl = nodes.api(1).send_raw("GET", &format!("pki/{path}"), &[], &[]).expect("a response");
     fs::write(&file, crl.body).expect("the CRL is written");

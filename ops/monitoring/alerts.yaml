@@ -73,7 +73,7 @@ groups:
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "A forced promotion of {{ $labels.job }} lost writes; see `conclave operator region lost-writes`."
+          summary: "A restore or forced promotion of {{ $labels.job }} lost writes; see `conclave operator region lost-writes`."
       - alert: ConclavePaused
         expr: max by (job) (conclave_core_paused) == 1
         for: 5m

@@ -1,4 +1,4 @@
-// The values that a forced promotion lost, which the trash's page lists first.
+// The values that a restore or forced promotion lost, which the trash's page lists first.
 
 import { ignore, read, write } from "../lib/api.js";
 import { button, destructive, dialog, form, notice } from "../lib/controls.js";
@@ -16,7 +16,10 @@ export async function lostValues() {
   if (!page?.values.length) return false;
   return div(
     "stack",
-    notice("warning", "A forced promotion lost these values. They are kept until you restore or purge them."),
+    notice(
+      "warning",
+      "A restore or promotion lost these values. They are kept until you restore or purge them.",
+    ),
     table(["Lost value", "Actions"], page.values.map(row)),
     page.next && muted("Further values appear as you restore or purge these."),
   );

@@ -69,8 +69,8 @@ pub(crate) async fn serve(
         login::conclude(attempt, response, details, name.as_deref(), second_factor, tx).await;
     match (response, lease) {
         (Ok(mut response), Some(lease)) => {
-            // The call would be refused later, and leave a lease that can never be revoked.
-            if issue.is_some() && kernel.engines.of(mount)?.lends_outside() {
+            // Refusing the effect only at the network would leave a lease that can never be revoked.
+            if lease.effect.is_some() {
                 Pause::at(tx)?.refuse_on_drill()?;
             }
             let pending_lease =

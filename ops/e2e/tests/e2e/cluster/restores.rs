@@ -89,8 +89,10 @@ fn a_restored_copy_leaves_the_database_alone_until_it_is_resumed() {
 
 #[test]
 fn a_drill_stays_marked_and_calls_nothing_of_production() {
-    let (production, mut copy) = (start(""), start(""));
-    let (api, log) = (production.api(1), production.path("audit.log"));
+    let logs = tempfile::tempdir().unwrap();
+    let config = format!("audit_api_directory = \"{}\"", logs.path().display());
+    let (production, mut copy) = (start(&config), start(&config));
+    let (api, log) = (production.api(1), logs.path().join("audit.log"));
     let receiver = TcpListener::bind("127.0.0.1:0").unwrap();
     api.post("sys/audit/file", json!({"type": "file", "options": {"file_path": log}}));
     api.post("sys/mounts/database", json!({"type": "database"}));

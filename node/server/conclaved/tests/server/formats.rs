@@ -74,6 +74,11 @@ fn the_files_of_version_0_3_0_remain_readable() -> anyhow::Result<()> {
     check_fixture("6-released")
 }
 
+#[test]
+fn format_7_remains_readable() -> anyhow::Result<()> {
+    check_fixture("7")
+}
+
 /// A node caches that its cluster is upgraded, which a restore that discards its state undoes.
 #[test]
 fn the_feature_level_rises_again_after_each_restore_of_an_older_backup() -> anyhow::Result<()> {

@@ -6,3 +6,5 @@ pub use conclave_sys_api::internal::{is_rekey_update, keep_cluster_response, par
 
 pub use crate::restore::{Merged, Replacing, describe_contents, merge};
 pub use crate::rollback::without_key_names;
+
+pub use conclave_kernel::internal::audit_anchors::SavedAnchors;

@@ -186,11 +186,11 @@ impl super::AuditDevices {
         }
         let view = self.barrier.ledger().view();
         let mut record = read_row(&mut self.barrier.transaction(view.clone()), node)?;
-        let (changed, mut refused) = record.take(heads, 0, self.cluster(&*view)?);
+        let (changed, mut refused) = record.take(heads, 0, Cluster::of(self, &*view)?);
         if changed {
             refused = update(&self.barrier, |tx, now_ms| {
                 let mut record = read_row(tx, node)?;
-                let (changed, refused) = record.take(heads, now_ms, self.cluster(&**tx.view())?);
+                let (changed, refused) = record.take(heads, now_ms, Cluster::of(self, &**tx.view())?);
                 if changed {
                     let row = record.encode_to_vec().into();
                     tx.put(&rows::audit_anchors(node), row).map_err(errors::from_barrier)?;

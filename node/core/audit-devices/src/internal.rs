@@ -1,3 +1,3 @@
 //! Items for the other crates of this workspace. They are outside the compatibility promise.
 
-pub use crate::restores::Cluster;
+pub use crate::restores::{Cluster, SavedAnchors};

@@ -118,7 +118,7 @@ impl AuditDevices {
         table: &AuditTable,
         view: &Arc<dyn LedgerView>,
     ) -> Result<OpenDevices, Error> {
-        let (known, cluster) = (self.known(view)?, self.cluster(&**view)?);
+        let (known, cluster) = (self.known(view)?, restores::Cluster::of(self, &**view)?);
         let open = |wanted: &WantedDevice| {
             let device = self.places.device(wanted, cluster.newest_head(&known, &wanted.id)?);
             cluster.record_restore(&device, &known, &wanted.id).map(|()| device)

@@ -4,12 +4,16 @@
 //! cluster's backup brings that cluster's anchors. These are *inherited*: a node with the same name
 //! may be another machine, so they do not constrain its chain. They are kept for verification.
 
+use std::sync::Arc;
+
 use conclave_audit::internal::{Restore, enter_epoch, record_restore};
 use conclave_audit::{Device, Head};
+use conclave_barrier::Barrier;
 use conclave_barrier::ledger::LedgerView;
-use conclave_records::errors;
+use conclave_records::transaction::update;
+use conclave_records::{errors, rows};
 
-use crate::anchors::{Anchor, DeviceAnchors, NodeAnchors};
+use crate::anchors::{Anchor, DeviceAnchors, NodeAnchors, read_anchors};
 use crate::{AuditDevices, Error};
 
 /// The running cluster, which tells its own anchors from inherited ones.
@@ -24,23 +28,20 @@ pub struct Cluster {
     own_since_ms: u64,
 }
 
-impl AuditDevices {
+impl Cluster {
     /// Describes the cluster in `view`.
-    #[doc(hidden)]
-    pub fn cluster(&self, view: &dyn LedgerView) -> Result<Cluster, Error> {
-        let (origin, epoch) = (self.barrier.cluster_id(), view.epoch());
-        let id = self.places.cluster_id().unwrap_or(origin);
+    pub fn of(devices: &AuditDevices, view: &dyn LedgerView) -> Result<Self, Error> {
+        let (origin, epoch) = (devices.barrier.cluster_id(), view.epoch());
+        let id = devices.places.cluster_id().unwrap_or(origin);
         let began_ms = view.epoch_began_ms().map_err(errors::from_ledger)?;
-        Ok(Cluster {
+        Ok(Self {
             id,
             epoch,
             is_restored: epoch > 1 && view.recovery().map_err(errors::from_ledger)?.is_none(),
             own_since_ms: if id == origin { 0 } else { began_ms },
         })
     }
-}
 
-impl Cluster {
     /// Whether this cluster committed these anchors.
     #[must_use]
     pub fn owns(&self, device: &DeviceAnchors) -> bool {
@@ -82,5 +83,25 @@ impl Cluster {
     fn anchors<'a>(&self, node: &'a NodeAnchors, id: &[u8; 16], are_own: bool) -> &'a [Anchor] {
         let found = node.devices.iter().find(|it| it.id == id && self.owns(it) == are_own);
         found.map_or(&[], |device| &device.anchors)
+    }
+}
+
+/// The anchors of the state that a restore replaces. With only the backup's, a change to later
+/// records would pass verification.
+pub struct SavedAnchors(Vec<NodeAnchors>);
+
+impl SavedAnchors {
+    /// Reads the anchors of all nodes.
+    pub fn read(barrier: &Arc<Barrier>) -> Result<Self, Error> {
+        read_anchors(&mut barrier.transaction(barrier.ledger().view())).map(Self)
+    }
+
+    /// Stores them in the restored state.
+    pub async fn write(self, barrier: &Arc<Barrier>) -> Result<(), Error> {
+        for node in self.0 {
+            let row = rows::audit_anchors(&node.node);
+            update(barrier, |tx, _| rows::write(tx, &row, &node)).await?;
+        }
+        Ok(())
     }
 }

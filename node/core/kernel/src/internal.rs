@@ -1,5 +1,6 @@
 //! Items for the other crates of this workspace. They are outside the compatibility promise.
 
+pub use conclave_audit_devices::internal as audit_anchors;
 pub use conclave_records::internal::ancestry::{self, Ancestry};
 pub use conclave_records::internal::clock;
 pub use conclave_records::internal::namespace_rekey_response;

@@ -7,6 +7,7 @@ use conclave_kernel::audit_devices::{
 };
 use conclave_kernel::endpoint::Context;
 use conclave_kernel::pause::Pause;
+use conclave_kernel::internal::audit_anchors::Cluster;
 use conclave_kernel::{Error, Response};
 use conclave_mount::fields::Boolean;
 use conclave_mount::format_time;
@@ -83,7 +84,7 @@ pub(crate) fn hash(cx: &mut Context<'_>, Input { input }: Input) -> Result<Respo
 /// be another. Those of any other node remain the anchors of its log.
 pub(crate) async fn anchors(cx: &mut Context<'_>) -> Result<Response, Error> {
     let nodes = read_anchors(cx.tx)?;
-    let cluster = cx.kernel.audit_devices.cluster(&**cx.tx.view())?;
+    let cluster = Cluster::of(&cx.kernel.audit_devices, &**cx.tx.view())?;
     let mut members = Vec::new();
     if nodes.iter().flat_map(|node| &node.devices).any(|device| !cluster.owns(device)) {
         members = cx.kernel.operator.members().await?.members;

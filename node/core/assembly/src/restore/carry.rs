@@ -1,12 +1,12 @@
 //! What describes the cluster rather than its data, and so outlives a restore in place.
 
 use conclave_barrier::ledger::Write;
-use conclave_kernel::audit_devices::read_anchors;
+use conclave_kernel::internal::audit_anchors::SavedAnchors;
 use conclave_kernel::feature_level::FEATURE_LEVEL_RECORD;
 use conclave_kernel::internal::safeguards;
 use conclave_kernel::internal::{clock, tend_clock};
 use conclave_kernel::transaction::update;
-use conclave_kernel::{Error, Kernel, cluster_secrets, rows};
+use conclave_kernel::{Error, Kernel, cluster_secrets};
 use conclave_lost_writes::internal::block_on;
 use conclave_sys_api::internal::discard_used_responses;
 
@@ -55,12 +55,9 @@ pub(super) fn the_rest(replaced: &Kernel, restored: &Kernel) -> Result<Vec<Strin
     Ok(warnings.collect::<Result<Vec<_>, _>>()?.concat())
 }
 
-/// Keeps the anchors of the audit logs. With the backup's, a change to later records would pass.
+/// Keeps the anchors of the audit logs.
 fn audit_anchors(replaced: &Kernel, restored: &Kernel) -> Result<Vec<String>, Error> {
-    for node in read_anchors(&mut replaced.transaction())? {
-        let row = rows::audit_anchors(&node.node);
-        block_on(update(&restored.barrier, |tx, _| rows::write(tx, &row, &node)))?;
-    }
+    block_on(SavedAnchors::read(&replaced.barrier)?.write(&restored.barrier))?;
     Ok(Vec::new())
 }
 

@@ -147,6 +147,7 @@ impl Backups {
         // later ones, and the steps after the commit.
         let outside_calls = hand_over::prepare(&self.base, Duration::MAX).await;
         let has_safeguards = safeguards::is_on(&mut core.kernel().transaction()).unwrap_or(false);
+        let anchors = conclave_core::internal::SavedAnchors::read(core.barrier());
         let (mut plan, rollback, revision) = self.install(running, core, request, backup).await?;
         let (epoch, paused) = (running.state.applied().epoch, plan.pause.is_paused());
         let kept = plan.outcome.replaced_state.as_ref().map(|it| &it.path);
@@ -157,6 +158,10 @@ impl Backups {
         if has_safeguards && plan.is_own && plan.merged.is_none() {
             let kept = core.put_cluster_secret(safeguards::RECORD, &vec![1].into()).await;
             plan.warnings.extend(kept.err().map(|_| SAFEGUARDS_UNSURE.to_owned()));
+        }
+        if plan.seal.root_key_known && plan.merged.is_none() {
+            let kept = async { anchors?.write(core.barrier()).await }.await;
+            plan.warnings.extend(kept.err().map(|_| ANCHORS_UNSURE.to_owned()));
         }
         if request.force {
             self.migrator.approve_after_restore(running);
@@ -291,6 +296,8 @@ fn from_upload(error: io::Error) -> Error {
     Error::new(code, format!("the backup upload was incomplete and nothing changed: {error}"))
 }
 
+const ANCHORS_UNSURE: &str = "The audit anchors since the backup may be lost, so `audit verify` may \
+    miss changes to the records of that time.";
 /// Ends the API path of a forced restore.
 const FORCE_SUFFIX: &str = "-force";
 /// The size of one write to disk, or of one message to the leader.

@@ -119,7 +119,13 @@ fn a_new_machine_without_the_key_restores_with_the_shares_and_its_audit_log_veri
         }
     };
     check();
+    let own_backup = new.home.path().join("backup.snap");
+    run(conclave(&new, anna.token(), "operator snapshot save").arg(&own_backup));
     wait_for_anchor(&anna);
+    let first_anchor = || anna.get("sys/audit-anchors")["data"]["anchors"][0]["anchors"][0].clone();
+    let before = first_anchor();
+    notes(conclave(&new, anna.token(), "operator snapshot restore").arg(&own_backup));
+    assert_eq!(first_anchor(), before, "a restore in place keeps the anchors");
     check();
     assert_eq!(verify("-ask-cluster").arg(&logs[0]).output().unwrap().status.code(), Some(2));
     assert!(!server_log(&new).contains("audit verify"), "{}", server_log(&new));

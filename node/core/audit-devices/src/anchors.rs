@@ -190,7 +190,8 @@ impl super::AuditDevices {
         if changed {
             refused = update(&self.barrier, |tx, now_ms| {
                 let mut record = read_row(tx, node)?;
-                let (changed, refused) = record.take(heads, now_ms, Cluster::of(self, &**tx.view())?);
+                let (changed, refused) =
+                    record.take(heads, now_ms, Cluster::of(self, &**tx.view())?);
                 if changed {
                     let row = record.encode_to_vec().into();
                     tx.put(&rows::audit_anchors(node), row).map_err(errors::from_barrier)?;

@@ -6,8 +6,8 @@ use conclave_kernel::audit_devices::{
     DeviceAnchors, DeviceRecord, WantedDevice, read_anchors, read_table, write_table,
 };
 use conclave_kernel::endpoint::Context;
-use conclave_kernel::pause::Pause;
 use conclave_kernel::internal::audit_anchors::Cluster;
+use conclave_kernel::pause::Pause;
 use conclave_kernel::{Error, Response};
 use conclave_mount::fields::Boolean;
 use conclave_mount::format_time;

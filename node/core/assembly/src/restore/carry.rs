@@ -1,8 +1,8 @@
 //! What describes the cluster rather than its data, and so outlives a restore in place.
 
 use conclave_barrier::ledger::Write;
-use conclave_kernel::internal::audit_anchors::SavedAnchors;
 use conclave_kernel::feature_level::FEATURE_LEVEL_RECORD;
+use conclave_kernel::internal::audit_anchors::SavedAnchors;
 use conclave_kernel::internal::safeguards;
 use conclave_kernel::internal::{clock, tend_clock};
 use conclave_kernel::transaction::update;

@@ -69,9 +69,6 @@ fn a_new_machine_with_the_old_key_restores_a_backup() {
     let backup = old.home.path().join("backup.snap");
     run(conclave(&old, anna.token(), "operator snapshot save").arg(&backup));
     drop(server);
-    fs::copy(&backup, old.path("backups/a.snap")).unwrap();
-    fs::remove_dir_all(old.path("data")).unwrap();
-    fails(old.setup("--admin anna"), "The newest backup of cluster");
 
     fs::create_dir(new.path("")).unwrap();
     fs::copy(old.path("seal.key"), new.path("seal.key")).unwrap();
@@ -83,6 +80,10 @@ fn a_new_machine_with_the_old_key_restores_a_backup() {
     super::joining::wait_for_ca(&new, &old);
     let secret = new.api().with_token(anna.token()).retrying(&[503]).get("secret/data/app");
     assert_eq!(secret["data"]["data"]["key"], "value");
+
+    fs::copy(&backup, old.path("backups/a.snap")).unwrap();
+    fs::remove_dir_all(old.path("data")).unwrap();
+    fails(old.setup("--admin anna"), "The newest backup of cluster");
 }
 
 #[test]

@@ -64,16 +64,3 @@ impl ClockHold {
 pub fn is_future(time_ms: u64, now_ms: u64) -> bool {
     time_ms > now_ms.saturating_add(FUTURE_MS_MIN)
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn golden_layout() {
-        let hold = ClockHold { trusted_ms: 1, jumped_ms: 2, ends_ms: 3 };
-        let bytes = [0, 0, 0, 0, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 2, 0, 0, 0, 0, 0, 0, 0, 3];
-        assert_eq!((hold.encode(), ClockHold::decode(&bytes)), (bytes.to_vec(), Some(hold)));
-        assert_eq!(ClockHold::decode(&bytes[1..]), None);
-    }
-}

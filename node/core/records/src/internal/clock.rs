@@ -218,6 +218,10 @@ mod tests {
 
     #[test]
     fn golden_layout() {
+        let hold = ClockHold { trusted_ms: 1, jumped_ms: 2, ends_ms: 3 };
+        let bytes = hold.encode();
+        assert_eq!(hex::encode(&bytes), "000000000000000100000000000000020000000000000003");
+        assert_eq!([&bytes[..], &bytes[1..]].map(ClockHold::decode), [Some(hold), None]);
         let step = SetBack { to_ms: 1, by_ms: 2, floor_ms: 3, jumped_ms: 4, erased_ms: 5 };
         let stored = SetBacks { steps: vec![step], corrected: 6, rechecks: true };
         assert_eq!(hex::encode(stored.encode_to_vec()), "0a0a0801100218032004280510061801");

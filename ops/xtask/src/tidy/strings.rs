@@ -11,9 +11,12 @@ const INDEXES: [(&str, usize); 4] =
     [("node/core/", 157), ("client/cli/", 199), ("client/sync-cli/", 3), ("client/sdk/", 46)];
 
 /// The files in `node/core` that compare a field `kind` of something other than a mount with a text.
-const OTHER_KINDS: [&str; 9] = [
+const OTHER_KINDS: [&str; 12] = [
     "api/lost-access/src/obtained.rs",
+    "api/lost-writes/src/findings.rs",
+    "api/lost-writes/src/offers.rs",
     "api/lost-writes/src/remedy/untyped.rs",
+    "api/sys/src/trash/lost/offer.rs",
     "api/token/src/roles.rs",
     "audit/src/sinks/config.rs",
     "kernel/src/restorable/mod.rs",

@@ -206,10 +206,11 @@ impl Keyring {
         })
     }
 
-    /// Whether the active data key is from an earlier epoch. A restore may have lowered the stored
-    /// count of its messages, so it must not encrypt any more.
+    /// Whether the active data key is from another epoch. A restore may have lowered the stored
+    /// count of its messages, so it must not encrypt any more. Another cluster's backup can bring a
+    /// key of a higher epoch.
     pub(crate) fn is_outdated(&self) -> bool {
-        self.key_epoch < self.epoch
+        self.key_epoch != self.epoch
     }
 
     /// The data key of `term` for a namespace (`None` for the root), if the keyring has that term.

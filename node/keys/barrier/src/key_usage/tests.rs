@@ -244,6 +244,20 @@ fn a_restore_forces_a_new_data_key() {
 
 /// The restore is applied after the write was encrypted, but before its entry.
 #[test]
+fn a_key_from_a_cluster_with_a_higher_epoch_is_replaced() {
+    let (old, new) = (MemoryLedger::new(), MemoryLedger::new());
+    let original = limited(initialised(&old));
+    (0..5).for_each(|_| old.restore(&old.backup()));
+    assert!(write(&original, &old, "a"));
+    new.restore(&old.backup());
+    let barrier = limited(opened(&new, &original, 5));
+    assert!(write(&barrier, &new, "b"));
+    assert_eq!(barrier.term(), original.term() + 1);
+    block_on(barrier.rotate()).unwrap();
+    assert!(write(&barrier, &new, "c"));
+}
+
+#[test]
 fn a_write_under_a_key_removed_by_a_restore_conflicts() {
     let ledger = MemoryLedger::new();
     let barrier = limited(initialised(&ledger));

@@ -3,6 +3,9 @@
 //! A hook stores the old cluster's values in the row `repair/ROW`, and schedules the job of that name.
 //! The job keeps this cluster's value if the external system accepts it, and otherwise takes over a
 //! lost one that it accepts. Failing that, it rotates a static role. It ends only with a working value.
+//!
+//! A restore stores the old cluster's value at once, because that was in use until then. The job only
+//! confirms it, so a pause or an unreachable system does not leave a dead password in place.
 
 use std::time::Duration;
 
@@ -129,7 +132,9 @@ pub fn compare<R: Repair>(
             if lost.old.fate(row)? == Fate::Unchanged { OTHER_SETTINGS } else { BOTH_WRITTEN };
         lost.report(needs_operator(&own.object, text));
     }
+    let job = job(row);
     let mut keys = vec![old.key.clone(), Key::new("", old.pending.clone())];
+    keys.extend(lost.old.rows().load::<Candidates>(&job)?.unwrap_or_default().lost);
     keys.retain(|key| *key != own.key && !key.secret.is_empty());
     let is_checked_out = !old.check_out.is_empty() && old.check_out != own.check_out;
     if old.account != own.account || (keys.is_empty() && !is_checked_out) {
@@ -138,9 +143,20 @@ pub fn compare<R: Repair>(
     if is_checked_out || lost.old.fate(row)? == Fate::Deleted {
         keys.clear();
     }
-    let job = job(row);
+    let is_successor = lost.is_restore
+        && keys.first() == Some(&old.key)
+        && old.settings == own.settings
+        && lost.old.fate(row)? == Fate::Unchanged;
+    if is_successor {
+        R::adopt(cx, row, &keys.remove(0))?;
+        keys.extend((!R::PREFERS_LOST).then(|| own.key.clone()));
+    }
     let earlier: Candidates = cx.load(&job)?.unwrap_or_default();
-    keys.extend(earlier.lost.into_iter().filter(|_| !is_checked_out));
+    for key in earlier.lost.into_iter().filter(|_| !is_checked_out) {
+        if !keys.contains(&key) {
+            keys.push(key);
+        }
+    }
     keys.truncate(CANDIDATES_MAX);
     let is_shared = is_checked_out && old.key == own.key;
     let rejected =
@@ -152,6 +168,22 @@ pub fn compare<R: Repair>(
     }
     lost.report(finding::<R>(&own, &old).until_job(job));
     Ok(())
+}
+
+/// The hook for the row of a repair that the old cluster had not finished. Its candidates may be the
+/// only copy of the working value.
+///
+/// # Errors
+/// As a write.
+pub fn unfinished_repair<R: Repair>(
+    cx: &mut Context<'_>,
+    lost: &mut LostRow<'_>,
+) -> Result<(), EngineError> {
+    lost.ignore();
+    match lost.path.strip_prefix(PREFIX).filter(|_| lost.value.is_some()) {
+        Some(row) => compare::<R>(cx, lost, row),
+        None => Ok(()),
+    }
 }
 
 /// The hook for the rows of [`crate::rotation`].

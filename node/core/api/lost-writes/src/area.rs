@@ -145,6 +145,7 @@ impl Area {
             let mut row = LostRow::new(lost.path, &mut *lost.old);
             (row.value, row.base) = (lost.value.clone(), lost.base.clone());
             (row.revision, row.fate, row.fork) = (lost.revision, lost.fate, lost.fork);
+            row.is_restore = lost.is_restore;
             row.cursor.clone_from(&cursor);
             if is_claimed {
                 row.ignore();

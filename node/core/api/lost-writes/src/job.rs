@@ -291,6 +291,7 @@ impl Step<'_> {
             (old.get(path)?.map(|it| it.value), old.base(path)?, old.fate(path)?);
         let mut lost = LostRow::new(path, old);
         (lost.value, lost.base, lost.fate, lost.fork) = (value, base, fate, self.branch.fork);
+        lost.is_restore = self.branch.replaced.is_some();
         (lost.revision, lost.cursor) = (header.revision, header.cursor.clone());
         Ok(lost)
     }

@@ -30,6 +30,8 @@ pub struct LostRow<'a> {
     pub fate: Fate,
     /// Where the histories part.
     pub fork: Fork,
+    /// Whether a restore is replacing the old cluster, which has been in use until now.
+    pub is_restore: bool,
     /// The argument of the last [`again_from`](Self::again_from); empty at first.
     pub cursor: String,
     /// The mount's rows in the old cluster.
@@ -119,6 +121,7 @@ impl<'a> LostRow<'a> {
             base: None,
             fate: Fate::Absent,
             fork: Fork::default(),
+            is_restore: false,
             cursor: String::new(),
             old,
             findings: Vec::new(),

@@ -119,6 +119,7 @@ pub fn auth() -> Router {
         .with_undone_changes(undone)
         .repairs("config/client", repair::lost::<RootKey<Config>>)
         .job("repair/config/client", repair::run::<RootKey<Config>>)
+        .repairs("repair/config/client", repair::unfinished_repair::<RootKey<Config>>)
         .repairs("config/client", conclave_provider::restore::offer::<RootKey<Config>>)
         .repairs("restore/config/client", crate::restore::root::<Config>)
         .repairs("rotation/*job", repair::lost_rotation)

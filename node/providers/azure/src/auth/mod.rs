@@ -46,6 +46,7 @@ pub fn auth() -> Router {
         .with_undone_changes(undone)
         .repairs("config", repair::lost::<RootSecret<AuthConfig>>)
         .job("repair/config", repair::run::<RootSecret<AuthConfig>>)
+        .repairs("repair/config", repair::unfinished_repair::<RootSecret<AuthConfig>>)
         .repairs("config", conclave_provider::restore::offer::<RootSecret<AuthConfig>>)
         .repairs("restore/config", crate::restore::root::<AuthConfig>)
         .repairs("rotation/*job", repair::lost_rotation)

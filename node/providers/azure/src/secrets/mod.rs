@@ -52,6 +52,7 @@ pub fn engine() -> Router {
         .with_undone_changes(undone)
         .repairs("config", repair::lost::<RootSecret<EngineConfig>>)
         .job("repair/config", repair::run::<RootSecret<EngineConfig>>)
+        .repairs("repair/config", repair::unfinished_repair::<RootSecret<EngineConfig>>)
         .repairs("config", conclave_provider::restore::offer::<RootSecret<EngineConfig>>)
         .repairs("restore/config", crate::restore::root::<EngineConfig>)
         .repairs("rotation/*job", repair::lost_rotation)

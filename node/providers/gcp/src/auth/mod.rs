@@ -56,6 +56,7 @@ pub fn auth() -> Router {
         .repairs("config", config::adopt_default)
         .repairs("config", repair::lost::<RootKey<AuthConfig>>)
         .job("repair/config", repair::run::<RootKey<AuthConfig>>)
+        .repairs("repair/config", repair::unfinished_repair::<RootKey<AuthConfig>>)
         .repairs("config", conclave_provider::restore::offer::<RootKey<AuthConfig>>)
         .repairs("restore/config", crate::restore::root::<AuthConfig>)
         .repairs("rotation/*job", repair::lost_rotation)

@@ -60,6 +60,7 @@ pub fn auth() -> Router {
         .with_undone_changes(rotation::undone)
         .repairs("config", repair::lost::<Root<Config>>)
         .job("repair/config", repair::run::<Root<Config>>)
+        .repairs("repair/config", repair::unfinished_repair::<Root<Config>>)
         .repairs("config", conclave_provider::restore::offer::<Root<Config>>)
         .repairs("restore/config", crate::restore::root::<Config>)
         .repairs(NEXT_PASSWORD, Root::<Config>::lost_next_password)

@@ -80,6 +80,33 @@ fn a_restore_after_a_week_loses_no_key_or_login_and_sends_no_old_value() {
 }
 
 #[test]
+#[ignore = "needs postgres"]
+fn repeated_restores_of_a_paused_cluster_keep_the_working_passwords() {
+    let (postgres, nodes) = (Postgres::start(), start(""));
+    let api = nodes.api(1);
+    mount_database(&api, &postgres, "24h");
+    let restore = format!("operator snapshot restore {}", save(&nodes));
+    api.post("database/rotate-root/main", json!({}));
+    api.post("database/rotate-role/service", json!({}));
+    let both_work = || {
+        ["creds/app", "static-creds/service"].into_iter().all(|path| {
+            let (status, response) = api.request("GET", &format!("database/{path}"), Value::Null);
+            status == 200 && logs_in(&postgres, &response["data"])
+        })
+    };
+    cli(&nodes, "operator pause");
+    for _ in 0..2 {
+        let output = cli(&nodes, &restore);
+        assert!(both_work() && !output.contains("record"), "{output}");
+    }
+    // With other settings, only the job can decide, so its candidates must be carried over.
+    api.post("database/config/main", json!({"max_open_connections": 3}));
+    (0..2).for_each(|_| drop(cli(&nodes, &restore)));
+    cli(&nodes, "operator resume");
+    wait_until("the repair", both_work);
+}
+
+#[test]
 fn the_kept_file_undoes_a_restore_until_the_report_is_acknowledged() {
     let nodes = start("");
     let (api, backup) = (nodes.api(1), save(&nodes));

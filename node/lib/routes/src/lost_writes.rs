@@ -160,6 +160,8 @@ pub const REPEAT: Route<RepeatRequest, Repeated> =
 
 /// The kind of a [`Finding`] that [`REPEAT`] resolves.
 pub const UNDONE_REMOVAL: &str = "undone-removal";
+/// The kind of a [`Finding`] about a lease. It is a warning if the repair revokes the credential.
+pub const LEASE: &str = "lease";
 
 /// Selects among the undone removals by the namespace and object of their findings. A path also
 /// selects everything below it.

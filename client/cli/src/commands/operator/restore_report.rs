@@ -1,6 +1,6 @@
 //! The output of `conclave operator snapshot restore`.
 
-use conclave_routes::lost_writes::{Finding, Status, UNDONE_REMOVAL};
+use conclave_routes::lost_writes::{Finding, LEASE, Severity, Status, UNDONE_REMOVAL};
 use conclave_routes::restore::{Merge, ReplacedState};
 use conclave_sdk::Client;
 use conclave_sdk::internal::{Restore, Restored};
@@ -62,30 +62,33 @@ pub(super) fn details(Restored { outcome, warnings, .. }: &Restored, is_plan: bo
 }
 
 fn merge_lines(merge: &Merge, is_plan: bool) -> Vec<String> {
-    let mut groups: [Vec<String>; 3] = Default::default();
+    let mut groups: [Vec<String>; 4] = Default::default();
     for finding in &merge.findings {
         let Finding { namespace, object, consequence, .. } = finding;
         let (group, line) = match finding.status {
             _ if finding.kind == UNDONE_REMOVAL => (0, format!("{namespace}{object}")),
-            Some(Status::Repaired | Status::Repairing) => {
+            _ if finding.kind == LEASE && finding.severity == Some(Severity::Warning) => {
                 (2, format!("{namespace}{object}: {consequence}"))
+            }
+            Some(Status::Repaired | Status::Repairing) => {
+                (3, format!("{namespace}{object}: {consequence}"))
             }
             _ => (1, format!("{namespace}{object}: {consequence}")),
         };
         groups[group].push(output::printable(&line));
     }
-    let mut lines = Vec::new();
+    let mut lines = Vec::from_iter((merge.total > 0).then(|| format!("\n{OLD_CLUSTER}")));
     for (title, group) in GROUPS.into_iter().zip(groups).filter(|(_, group)| !group.is_empty()) {
         lines.extend(section(title, group.len() as u64, group));
     }
     if let more @ 1.. = merge.total.saturating_sub(merge.findings.len() as u64) {
         lines.push(format!("\nThe report has {more} further findings, which are less urgent."));
     }
-    lines.push(match (merge.total, is_plan) {
-        (0, _) => "\nNothing that was written after the snapshot is lost.".to_owned(),
-        (_, true) => format!("\n{OLD_CLUSTER}"),
-        (_, false) => format!("\n{OLD_CLUSTER} {REPORT}"),
-    });
+    if merge.total == 0 {
+        lines.push("\nNothing that was written after the snapshot is lost.".to_owned());
+    } else if !is_plan {
+        lines.push(format!("\n{REPORT}"));
+    }
     if !is_plan && merge.undone_removals > 0 {
         lines.push(REPEAT.to_owned());
     }
@@ -113,14 +116,15 @@ fn title(kind: &str) -> &str {
     }
 }
 
-const GROUPS: [&str; 3] = [
+const GROUPS: [&str; 4] = [
     "Removals of access that the restore undoes",
     "Changes that the restore undoes",
-    "Changes that the restore carries over",
+    "Credentials that the restore revokes",
+    "Changes that the restore carries over or repeats",
 ];
-const OLD_CLUSTER: &str = "\"The old cluster\" is the state that the restore replaces.";
+const OLD_CLUSTER: &str = "Below, \"the old cluster\" is the newer state that the restore replaces.";
 const REPORT: &str =
-    "For the commands that bring\nits changes back, run: conclave operator region lost-writes";
+    "For the commands that bring its changes back, run: conclave operator region lost-writes";
 const REPEAT: &str =
     "To repeat its removals of access, run: conclave operator region lost-writes repeat";
 const ACKNOWLEDGE: &str = "To end the alert and delete the replaced state, run: conclave operator region lost-writes acknowledge";

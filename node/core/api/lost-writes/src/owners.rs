@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use conclave_barrier::MountId;
 use conclave_kernel::mounts::SYNC_ID;
-use conclave_kernel::{Error, ErrorCode};
+use conclave_kernel::{Error, ErrorCode, rows};
 use conclave_mount::Request;
 use conclave_mount::repair::{Fate, Finding, LostRow, Severity, Status};
 
@@ -51,7 +51,9 @@ pub(crate) async fn offer(
     }
     decisions::name_deleters(cx, lost)?;
     let name = first_name(cx.row);
-    let is_companion = name == "trash" || cx.mount.is_none() && COMPANIONS.contains(&name);
+    let is_companion = name == "trash"
+        || cx.mount.is_none() && COMPANIONS.contains(&name)
+        || lost.is_restore && *cx.row == rows::discarded_periods();
     let is_reported = lost.is_claimed() || !lost.findings().is_empty() || !cx.offered.is_empty();
     Ok(if is_reported || is_companion { None } else { unclaimed(cx, lost) })
 }
@@ -69,22 +71,22 @@ fn unmounted(cx: &AreaContext<'_>) -> Finding {
         Some(mount) => ("mount", format!("sys/mounts/{}", mount.path)),
         None => ("namespace", "sys/namespaces".to_owned()),
     };
-    let text =
-        format!("The old cluster wrote to a {kind} that this cluster lacks. {ONLY_SET_ASIDE}");
+    let text = format!("The old cluster wrote to a {kind} that this cluster lacks. {}", only(cx));
     Finding::new(Severity::Warning, Status::NeedsOperator, kind, object.trim_end_matches('/'), text)
 }
 
 fn unclaimed(cx: &AreaContext<'_>, lost: &LostRow<'_>) -> Option<Finding> {
+    let only = only(cx);
     let text = match (&lost.value, lost.fate) {
         (None, _) if !lost.is_removal() => return None,
         (None, _) => "The old cluster deleted this record, and it exists again.".to_owned(),
-        (_, Fate::Absent) => format!("The old cluster created this record. {ONLY_SET_ASIDE}"),
-        (_, Fate::Unchanged) => format!("The old cluster changed this record. {ONLY_SET_ASIDE}"),
+        (_, Fate::Absent) => format!("The old cluster created this record. {only}"),
+        (_, Fate::Unchanged) => format!("The old cluster changed this record. {only}"),
         (_, Fate::Deleted) => format!(
-            "The old cluster changed this record, but this one has deleted it. {ONLY_SET_ASIDE}"
+            "The old cluster changed this record, but this one has deleted it. {only}"
         ),
         _ => format!(
-            "Both clusters changed this record, and this one's change stays. {ONLY_SET_ASIDE}"
+            "Both clusters changed this record, and this one's change stays. {only}"
         ),
     };
     let object =
@@ -92,7 +94,14 @@ fn unclaimed(cx: &AreaContext<'_>, lost: &LostRow<'_>) -> Option<Finding> {
     Some(Finding::new(Severity::Warning, Status::NeedsOperator, "record", object, text))
 }
 
-const ONLY_SET_ASIDE: &str = "Only the set-aside data has the lost value.";
+/// Says where a value is that the cluster has not kept.
+fn only(cx: &AreaContext<'_>) -> &'static str {
+    match cx.pass {
+        Pass::All => "Only the set-aside data has the lost value.",
+        Pass::Keep | Pass::Remove(_) => "Only the file of the replaced state has the lost value.",
+    }
+}
+
 /// Rows of the core that only accompany another change.
 const COMPANIONS: &[&str] = &[
     "lease-tidy",

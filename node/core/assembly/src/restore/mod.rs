@@ -185,5 +185,6 @@ pub fn describe_contents(core: &Core) -> Result<Option<String>, Error> {
 }
 
 const NAMES_MAX: usize = 20;
-const OTHER_HISTORY: &str = "The cluster has gone back behind this backup before, so each state has \
-    changes that the other lacks. Removals of what only the backup has changed are not listed.";
+const OTHER_HISTORY: &str = "The backup is newer than one that the cluster has restored since. \
+    What was created between those two backups returns, and is not listed, even if you have \
+    brought it back and deleted it again.";

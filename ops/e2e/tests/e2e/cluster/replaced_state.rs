@@ -153,6 +153,10 @@ fn a_terminal_sees_the_plan_and_chooses_whether_removals_are_repeated() {
         let later = api.request("GET", "kv/later", Value::Null).0;
         assert_eq!((later == 404, exists()), (is_restored, is_back), "{output}");
     }
+    let (script, conclave) = (script.display(), conclave.display());
+    let line = format!("echo n | {script} -qc '{conclave} {REPORT} acknowledge' /dev/null; :");
+    let output = run(nodes.command("/bin/sh", 1).args(["-c", &line]));
+    assert!(output.contains("stays undone: auth/userpass/users/left"), "{output}");
     let output = cli(&nodes, &format!("{REPORT} repeat"));
     assert!(output.contains("Success!") && !exists(), "{output}");
 }

@@ -55,6 +55,8 @@ enum Action {
         /// Acknowledge an incomplete report
         #[arg(long)]
         force: bool,
+        #[command(flatten)]
+        confirmation: Confirmation,
     },
 }
 
@@ -119,14 +121,32 @@ impl LostWrites {
                 }
                 Box::pin(super::repeat_removals::run(&api, paths, except, format)).await?
             }
-            Some(Action::Acknowledge { force }) => {
+            Some(Action::Acknowledge { force, confirmation }) => {
+                // The right to acknowledge does not include reading the report.
+                let open = read_report(&api).await.map(|it| undone_removals(&it)).unwrap_or_default();
+                if !open.is_empty() && confirmation.will_ask(context) {
+                    eprint!("{open}");
+                    confirmation.ask(context, "Acknowledge the report, and leave them undone")?;
+                }
                 let request = AcknowledgeRequest { force: Some(*force) };
                 let call = routes::ACKNOWLEDGE.call(&[], &request);
                 api.send("acknowledging the report", &call).await?;
-                Output::success(format, "Acknowledged the report of lost writes.")
+                Output::success(format, "Acknowledged the report of lost writes.").with_notes(&open)
             }
         })
     }
+}
+
+/// Warns of the removals of access that can no longer be repeated once the report is acknowledged.
+fn undone_removals(report: &Report) -> String {
+    let is_open = |it: &&Finding| {
+        it.kind == routes::UNDONE_REMOVAL && it.status == Some(routes::Status::NeedsOperator)
+    };
+    let warning = |it: &Finding| {
+        let object = text(format!("{}{}", it.namespace, it.object));
+        format!("warning: the removal of access stays undone: {object}\n")
+    };
+    report.findings.iter().filter(is_open).map(warning).collect()
 }
 
 /// Reads the report's first page, and adds the findings of all others.

@@ -7,6 +7,7 @@ use conclave_kernel::mounts::{MountRecord, MountStorage, disabled};
 use conclave_kernel::{Error, ErrorCode, rows};
 use conclave_mount::repair::{Fate, Finding, OldState, Severity, Status};
 use conclave_mount::{Entry, Lease, Storage};
+use conclave_routes::lost_writes::LEASE;
 use prost::Message;
 
 use crate::AreaContext;
@@ -109,7 +110,7 @@ impl Issuer {
             Some(advice) => (Severity::Critical, Status::NeedsOperator, format!("{text} {advice}")),
             None => (severity, Status::Repaired, text.to_owned()),
         };
-        Finding::new(severity, status, "lease", id.shown(), text).in_namespace(id.namespace().0)
+        Finding::new(severity, status, LEASE, id.shown(), text).in_namespace(id.namespace().0)
     }
 }
 

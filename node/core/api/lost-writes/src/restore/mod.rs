@@ -11,7 +11,7 @@ mod scratch;
 use std::sync::Arc;
 
 use conclave_barrier::ledger::ReadPoint;
-use conclave_kernel::errors::from_barrier;
+use conclave_kernel::errors::{from_barrier, from_ledger};
 use conclave_kernel::pipeline::Pipeline;
 use conclave_kernel::transaction::update;
 use conclave_kernel::{Error, Kernel};
@@ -112,7 +112,8 @@ pub async fn report_undone_rekey(restored: &Kernel) -> Result<(), Error> {
         .await
 }
 
-/// Collects the findings that the merge has added to the scratch cluster `restored`. `repaired` gets
+/// Collects the findings that the merge has added to the scratch cluster `restored`, including the open
+/// ones of earlier restores. `repaired` gets
 /// each object that was repaired, with its namespace, for the audit log.
 ///
 /// # Errors
@@ -121,9 +122,13 @@ pub fn summarize(restored: &Kernel, mut repaired: impl FnMut(&[u8], &str)) -> Re
     let (mut merge, mut after) = (Merge::default(), Some("0-".to_owned()));
     while let Some(cursor) = after {
         let tx = &mut restored.transaction();
-        let (summary, epoch) = (Summary::load(tx)?, tx.view().epoch());
+        let (summary, began) = (Summary::load(tx)?, tx.view().recovery().map_err(from_ledger)?);
         let (page, next) = routes::page(tx, summary, &cursor, FINDINGS_MAX)?;
-        for finding in page.iter().filter(|it| it.epoch == epoch) {
+        for finding in &page {
+            let row = summary.path(&[finding.rank(), &finding.id]);
+            if tx.revision_of(&row).map_err(from_barrier)? < began.map_or(0, |it| it.revision) {
+                continue;
+            }
             merge.total += 1;
             if merge.findings.len() < FINDINGS_MAX {
                 merge.findings.push(finding.shown(restored, tx)?);

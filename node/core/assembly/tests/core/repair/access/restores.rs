@@ -171,7 +171,9 @@ fn a_second_restore_keeps_the_offers_and_lost_values_of_the_first() {
     put(&it.bench, "team/sys/mounts/kv", json!({"type": "kv"}));
     put(&it.bench, "team/kv/y", json!({"n": 4}));
     for _ in 0..2 {
-        it.bench.restore(it.backup.clone());
+        let outcome = it.bench.restore(it.backup.clone());
+        assert_eq!(offers(&outcome).len(), 7);
+        assert!(!outcome.to_string().contains(r#""kind":"record""#), "{outcome:#}");
         it.bench.maintain(3);
     }
     assert_eq!(offers(&it.bench.lost_writes()).len(), 7);
@@ -234,5 +236,5 @@ fn going_forward_again_counts_nothing_as_deleted_that_the_running_state_never_ha
     let outcome = bench.restore(newer);
     let accessor = revoked["accessor"].as_str().unwrap();
     assert_eq!(offers(&outcome), [format!("auth/token/accessors/{accessor}")]);
-    assert!(outcome["warnings"].to_string().contains("gone back behind this backup"));
+    assert!(outcome["warnings"].to_string().contains("newer than one that the cluster has restored"));
 }

@@ -122,7 +122,8 @@ const GROUPS: [&str; 4] = [
     "Credentials that the restore revokes",
     "Changes that the restore carries over or repeats",
 ];
-const OLD_CLUSTER: &str = "Below, \"the old cluster\" is the newer state that the restore replaces.";
+const OLD_CLUSTER: &str =
+    "Below, \"the old cluster\" is the newer state that the restore replaces.";
 const REPORT: &str =
     "For the commands that bring its changes back, run: conclave operator region lost-writes";
 const REPEAT: &str =

@@ -31,7 +31,7 @@ mod requests;
 mod trashed;
 
 use conclave_lost_writes::Area;
-use conclave_lost_writes::internal::removing_access;
+use conclave_lost_writes::internal::{removing_access, stopping_sync};
 
 /// Returns the repair hooks that apply lost revocations and removals of access, in the order in
 /// which they run.
@@ -55,6 +55,6 @@ pub fn repairs() -> Vec<Area> {
         Area::last(|cx, lost| Box::pin(way_in::check(cx, lost))),
     ]);
     // What has stopped a secret from leaving the cluster outlives a restore too.
-    areas.push(Area::new("sync", syncs::repair));
+    areas.push(stopping_sync(Area::new("sync", syncs::repair)));
     areas
 }

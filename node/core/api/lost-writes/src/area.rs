@@ -17,13 +17,27 @@ use crate::old_rows::OldRows;
 pub struct Area {
     pub(crate) scope: Scope<'static>,
     hook: Hook,
-    /// Whether the hook repeats removals of access, which a restore only offers.
-    removes_access: bool,
+    effect: Effect,
+}
+
+/// Determines the passes in which a hook runs.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Effect {
+    Keeps,
+    /// It repeats removals of access, which a restore only offers.
+    RemovesAccess,
+    /// It repeats removals that a restore applies too, if it knows that they were made.
+    StopsSync,
 }
 
 /// Marks hooks as ones that repeat removals of access. A restore only offers those.
 pub fn removing_access(areas: impl IntoIterator<Item = Area>) -> Vec<Area> {
-    areas.into_iter().map(|area| Area { removes_access: true, ..area }).collect()
+    areas.into_iter().map(|area| Area { effect: Effect::RemovesAccess, ..area }).collect()
+}
+
+/// Marks a hook as one that repeats what has stopped a secret from leaving the cluster.
+pub fn stopping_sync(area: Area) -> Area {
+    Area { effect: Effect::StopsSync, ..area }
 }
 
 /// Whether a hook may repeat the removal of `object`. Only a hook whose row holds many objects, such
@@ -31,7 +45,7 @@ pub fn removing_access(areas: impl IntoIterator<Item = Area>) -> Vec<Area> {
 pub fn may_remove(cx: &AreaContext<'_>, object: &str) -> bool {
     match cx.pass {
         Pass::Remove(chosen) => chosen.iter().any(|it| it == object),
-        Pass::All | Pass::Keep => true,
+        Pass::All | Pass::Keep | Pass::Offer => true,
     }
 }
 
@@ -42,6 +56,8 @@ pub(crate) enum Pass<'a> {
     All,
     /// In a restore: those that remove no access. The others yield offers.
     Keep,
+    /// In a restore: none. Those that remove something yield offers.
+    Offer,
     /// After an operator has accepted the offers for these objects: those that remove access.
     Remove(&'a [String]),
 }
@@ -68,35 +84,35 @@ impl Area {
     /// Registers a hook for the core's rows at and below a path, such as `policies`. The rows of
     /// secrets sync are below `sync`.
     pub fn new(path: &'static str, hook: BlockingHook) -> Self {
-        Self { scope: Scope::Core(path), hook: Hook::Blocking(hook), removes_access: false }
+        Self { scope: Scope::Core(path), hook: Hook::Blocking(hook), effect: Effect::Keeps }
     }
 
     /// Like [`Self::new`], for an asynchronous hook.
     pub fn asynchronous(path: &'static str, hook: AsyncHook) -> Self {
-        Self { scope: Scope::Core(path), hook: Hook::Asynchronous(hook), removes_access: false }
+        Self { scope: Scope::Core(path), hook: Hook::Asynchronous(hook), effect: Effect::Keeps }
     }
 
     /// Registers a hook for the rows of every mount that this cluster has, even in the trash. It
     /// runs before the mount's engine gets the row.
     pub fn mounted(hook: AsyncHook) -> Self {
-        Self { scope: Scope::Mounted, hook: Hook::Asynchronous(hook), removes_access: false }
+        Self { scope: Scope::Mounted, hook: Hook::Asynchronous(hook), effect: Effect::Keeps }
     }
 
     /// Registers a hook for the rows whose mount or namespace this cluster lacks. No other kind of
     /// hook gets them.
     pub fn unmounted(hook: AsyncHook) -> Self {
-        Self { scope: Scope::Unmounted, hook: Hook::Asynchronous(hook), removes_access: false }
+        Self { scope: Scope::Unmounted, hook: Hook::Asynchronous(hook), effect: Effect::Keeps }
     }
 
     /// Registers a hook for the rows that no other hook has claimed.
     pub fn fallback(hook: AsyncHook) -> Self {
-        Self { scope: Scope::Fallback, hook: Hook::Asynchronous(hook), removes_access: false }
+        Self { scope: Scope::Fallback, hook: Hook::Asynchronous(hook), effect: Effect::Keeps }
     }
 
     /// Registers a hook that runs once after all rows of an upload, in the root namespace and with
     /// an empty row.
     pub fn last(hook: AsyncHook) -> Self {
-        Self { scope: Scope::Last, hook: Hook::Asynchronous(hook), removes_access: false }
+        Self { scope: Scope::Last, hook: Hook::Asynchronous(hook), effect: Effect::Keeps }
     }
 
     /// Calls the hooks that match `scope`.
@@ -118,7 +134,8 @@ impl Area {
 
     /// Wraps the call of a mount's engine. An auth method's hook may remove access.
     pub(crate) fn of_engine(mount: &MountRecord, hook: BlockingHook) -> Self {
-        Self { scope: Scope::Mounted, hook: Hook::Blocking(hook), removes_access: mount.is_auth() }
+        let effect = if mount.is_auth() { Effect::RemovesAccess } else { Effect::Keeps };
+        Self { scope: Scope::Mounted, hook: Hook::Blocking(hook), effect }
     }
 
     /// Calls the hook if it belongs to the pass.
@@ -129,8 +146,10 @@ impl Area {
     ) -> Result<(), Error> {
         let is_due = match cx.pass {
             Pass::All => true,
-            Pass::Keep => !self.removes_access || !self.offer(cx, lost).await?,
-            Pass::Remove(_) => self.removes_access,
+            Pass::Keep => self.effect != Effect::RemovesAccess || !self.offer(cx, lost).await?,
+            Pass::Offer if self.effect == Effect::Keeps => false,
+            Pass::Offer => self.offer(cx, lost).await.map(|_| false)?,
+            Pass::Remove(_) => self.effect != Effect::Keeps,
         };
         if is_due { self.call(cx, lost).await } else { Ok(()) }
     }

@@ -1,7 +1,7 @@
 //! Items for the other crates of this workspace. They are outside the compatibility promise.
 
 pub use crate::adapted_view::RowFilter;
-pub use crate::area::{may_remove, removing_access};
+pub use crate::area::{may_remove, removing_access, stopping_sync};
 pub use crate::comparison::compare;
 pub use crate::decisions::{deletion, has_decided_membership, has_mergeable_settings};
 pub use crate::offers::order_all;

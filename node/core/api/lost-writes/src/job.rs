@@ -16,7 +16,7 @@ use conclave_mount::repair::{Fate, Finding, LostRow, OldState as _, Severity, St
 
 use crate::area::{Area, AreaContext, Pass, Scope};
 use crate::findings::{self, StoredFinding};
-use crate::layout::{Branch, Header, Part, cluster, id_of, row_id};
+use crate::layout::{Branch, Header, Part, Purpose, Replaced, cluster, id_of, row_id};
 use crate::old_rows::OldRows;
 use crate::phase::{BASE_BYTES_MAX, Phase, is_mergeable};
 use crate::trash::{self, Container};
@@ -244,7 +244,7 @@ impl Step<'_> {
             }
             _ => owners::offer(self.areas, &mut cx, &mut lost).await?,
         };
-        let offered = cx.offered;
+        let offered = if self.purpose() == Some(Purpose::Keep) { Vec::new() } else { cx.offered };
 
         let store = |finding: &Finding| {
             let id = finding.namespace.map_or(own, NamespaceId);
@@ -264,7 +264,10 @@ impl Step<'_> {
                 && own == namespace
                 && tx.get(&row).map_err(from_barrier)?.is_some(),
             findings: lost.findings().iter().map(locate).collect(),
-            generic: generic.as_ref().filter(|_| chosen.is_empty()).map(locate),
+            generic: generic
+                .as_ref()
+                .filter(|_| matches!(pass, Pass::All | Pass::Keep))
+                .map(locate),
             offered: offered.iter().map(|it| store(it).into_offer()).collect(),
             unfinished: cursor.map(|cursor| Header { cursor, ..header.clone() }),
             base: value.filter(|value| is_kept && value.len() <= BASE_BYTES_MAX),
@@ -275,14 +278,19 @@ impl Step<'_> {
     /// Selects the hooks for a row whose offers for the objects `chosen` are accepted. Also returns
     /// the revision up to which this cluster's rows count as unchanged.
     fn pass<'p>(&self, tx: &Transaction, chosen: &'p [String]) -> Result<(Pass<'p>, u64), Error> {
-        Ok(match self.branch.replaced {
-            None => (Pass::All, self.branch.fork.revision),
-            Some(_) if chosen.is_empty() && self.phase != Phase::Last => {
-                (Pass::Keep, self.branch.fork.revision)
-            }
+        let (is_first, fork) = (chosen.is_empty() && self.phase != Phase::Last, self.branch.fork);
+        Ok(match self.purpose() {
+            None => (Pass::All, fork.revision),
+            Some(Purpose::Offer) if is_first => (Pass::Offer, fork.revision),
+            Some(_) if is_first => (Pass::Keep, fork.revision),
             // Without the journal, no row counts as unchanged, and so none is removed.
             Some(_) => (Pass::Remove(chosen), offers::restored_revision(tx)?.unwrap_or(0)),
         })
+    }
+
+    /// `None` after a promotion.
+    fn purpose(&self) -> Option<Purpose> {
+        self.branch.replaced.as_ref().map(Replaced::purpose)
     }
 
     fn lost_row<'r>(&self, header: &'r Header, old: &'r mut OldRows) -> Result<LostRow<'r>, Error> {

@@ -85,6 +85,22 @@ pub(crate) struct Replaced {
     /// deletes the file.
     #[prost(bool, tag = "2")]
     pub(crate) is_released: bool,
+    #[prost(enumeration = "Purpose", tag = "3")]
+    pub(crate) purpose: i32,
+}
+
+/// What a restore's branch is for.
+///
+/// If the cluster has gone back behind the backup before, their fork is earlier than the backup. Only
+/// changes since the fork are carried over. But the running state no longer shows what was removed in
+/// the backup's history, so all access that only the backup has counts as removed. That takes a branch
+/// for each.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, prost::Enumeration)]
+#[repr(i32)]
+pub(crate) enum Purpose {
+    KeepAndOffer = 0,
+    Keep = 1,
+    Offer = 2,
 }
 
 /// What a node is uploading.
@@ -310,7 +326,7 @@ mod tests {
         };
         let golden = "080112060801100218031a04080110022004280530023a0167420408011002";
         assert_eq!(hex::encode(branch.encode_to_vec()), golden);
-        let replaced = Some(Replaced { file: "f".into(), is_released: true });
+        let replaced = Some(Replaced { file: "f".into(), is_released: true, purpose: 0 });
         let restored = Branch { replaced, ..branch }.encode_to_vec();
         assert_eq!(hex::encode(restored), format!("{golden}4a050a01661001"));
         let header =

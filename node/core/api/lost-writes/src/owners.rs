@@ -82,12 +82,10 @@ fn unclaimed(cx: &AreaContext<'_>, lost: &LostRow<'_>) -> Option<Finding> {
         (None, _) => "The old cluster deleted this record, and it exists again.".to_owned(),
         (_, Fate::Absent) => format!("The old cluster created this record. {only}"),
         (_, Fate::Unchanged) => format!("The old cluster changed this record. {only}"),
-        (_, Fate::Deleted) => format!(
-            "The old cluster changed this record, but this one has deleted it. {only}"
-        ),
-        _ => format!(
-            "Both clusters changed this record, and this one's change stays. {only}"
-        ),
+        (_, Fate::Deleted) => {
+            format!("The old cluster changed this record, but this one has deleted it. {only}")
+        }
+        _ => format!("Both clusters changed this record, and this one's change stays. {only}"),
     };
     let object =
         cx.mount.map_or_else(|| format!("sys/{}", shown_path(cx.row)), |_| lost.path.into());
@@ -98,7 +96,9 @@ fn unclaimed(cx: &AreaContext<'_>, lost: &LostRow<'_>) -> Option<Finding> {
 fn only(cx: &AreaContext<'_>) -> &'static str {
     match cx.pass {
         Pass::All => "Only the set-aside data has the lost value.",
-        Pass::Keep | Pass::Remove(_) => "Only the file of the replaced state has the lost value.",
+        Pass::Keep | Pass::Offer | Pass::Remove(_) => {
+            "Only the file of the replaced state has the lost value."
+        }
     }
 }
 

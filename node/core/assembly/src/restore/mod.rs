@@ -91,8 +91,10 @@ pub fn merge(core: &Core, copy: Arc<dyn Ledger>, restore: &Replacing<'_>) -> Res
     carry::time(replaced, restored, restore.backup.stamped_ms, restore.now_ms)?;
 
     let Replacing { node, file, branch, fork, .. } = *restore;
-    let source =
-        Source { kernel: replaced, node, file, branch, fork, differs: restore.differs.clone() };
+    let backup =
+        ReadPoint { revision: restore.backup.revision, leader_ms: restore.backup.stamped_ms };
+    let differs = restore.differs.clone();
+    let source = Source { kernel: replaced, node, file, branch, fork, backup, differs };
     let choose = || match options.repeat_removals {
         true => block_on(Box::pin(order_all(restored, &options.except))).map(drop),
         false => Ok(()),
@@ -186,5 +188,5 @@ pub fn describe_contents(core: &Core) -> Result<Option<String>, Error> {
 
 const NAMES_MAX: usize = 20;
 const OTHER_HISTORY: &str = "The backup is newer than one that the cluster has restored since. \
-    What was created between those two backups returns, and is not listed, even if you have \
-    brought it back and deleted it again.";
+    All access that was created between those two backups is listed as removed, because that \
+    restore has removed it. Repeat only the removals that you want.";

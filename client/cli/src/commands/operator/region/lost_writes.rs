@@ -123,7 +123,8 @@ impl LostWrites {
             }
             Some(Action::Acknowledge { force, confirmation }) => {
                 // The right to acknowledge does not include reading the report.
-                let open = read_report(&api).await.map(|it| undone_removals(&it)).unwrap_or_default();
+                let open =
+                    read_report(&api).await.map(|it| undone_removals(&it)).unwrap_or_default();
                 if !open.is_empty() && confirmation.will_ask(context) {
                     eprint!("{open}");
                     confirmation.ask(context, "Acknowledge the report, and leave them undone")?;

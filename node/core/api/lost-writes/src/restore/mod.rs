@@ -21,7 +21,7 @@ use conclave_routes::restore::Merge;
 use crate::adapted_view::RowFilter;
 use crate::area::Area;
 use crate::findings::{StoredFinding, Summary, count_running};
-use crate::layout::{Branch, Position, Replaced, cluster};
+use crate::layout::{Branch, Position, Purpose, Replaced, cluster};
 use crate::report::Report;
 use crate::returned::upload_rows;
 use crate::side::Sides;
@@ -43,6 +43,8 @@ pub struct Source<'a> {
     pub branch: &'a str,
     /// The last revision that it shares with the backup, or 0 if that is unknown.
     pub fork: ReadPoint,
+    /// The backup's last revision and its time.
+    pub backup: ReadPoint,
     /// Accepts at least the rows whose ciphertext is not the backup's.
     pub differs: RowFilter,
 }
@@ -62,24 +64,36 @@ pub fn take_over(
     let (kernel, old) = (&*restored.kernel, &source.kernel.barrier);
     let (view, shared) = (old.ledger().view(), source.fork.revision);
     let (epoch, position) = (view.epoch() + 1, Position { term: 0, index: view.revision() });
-    let mut fork = Fork::default();
-    (fork.revision, fork.fork_ms, fork.old_ms) = (shared, source.fork.leader_ms, view.stamped_ms());
+    let (old_ms, current) = (view.stamped_ms(), Arc::downgrade(&kernel.barrier));
     drop(view);
-    let current = Arc::downgrade(&kernel.barrier);
-    let sides = Sides::new(old, current.clone(), shared)?.of_restore(source.differs.clone());
-    earlier::carry_report(&sides, kernel)?;
+    let sides = |shared| {
+        Sides::new(old, current.clone(), shared).map(|it| it.of_restore(source.differs.clone()))
+    };
+    earlier::carry_report(&sides(shared)?, kernel)?;
 
     let (name, node_id) = source.node;
-    let replaced = Some(Replaced { file: source.file.into(), is_released: false });
-    let state = Branch { epoch, fork, position, replaced, ..Branch::default() };
-    let first = Upload { branch: source.branch.into(), state, ..Upload::default() };
-    let deliver = &mut |message: Vec<u8>| block_on(receive(kernel, node_id, &message));
-    let has_gaps = upload_rows(&sides, &kernel.engines, true, first, deliver)?.is_some();
+    let upload = |branch: String, purpose: Purpose, point: ReadPoint| {
+        let mut fork = Fork::default();
+        (fork.revision, fork.fork_ms, fork.old_ms) = (point.revision, point.leader_ms, old_ms);
+        let (file, purpose) = (source.file.into(), purpose as i32);
+        let replaced = Some(Replaced { file, is_released: false, purpose });
+        let state = Branch { epoch, fork, position, replaced, ..Branch::default() };
+        let first = Upload { branch, state, ..Upload::default() };
+        let deliver = &mut |message: Vec<u8>| block_on(receive(kernel, node_id, &message));
+        let wait = upload_rows(&sides(fork.revision)?, &kernel.engines, true, first, deliver)?;
+        Ok::<_, Error>(wait.is_some())
+    };
+    let has_gaps = if shared < source.backup.revision {
+        upload(source.branch.into(), Purpose::Keep, source.fork)?
+            | upload(format!("{}-0", source.branch), Purpose::Offer, source.backup)?
+    } else {
+        upload(source.branch.into(), Purpose::KeepAndOffer, source.fork)?
+    };
 
     let mut report = Report::new(name, epoch, position.index.saturating_sub(shared));
     (report.branch, report.position) = (source.branch.into(), Some(position));
     if shared == 0 {
-        report.warn("what was deleted or revoked", "the two states have no known common ancestor");
+        report.warn("what was deleted", "the two states have no known common ancestor");
     } else if has_gaps {
         // The list of storage keys is only a fallback, so its own failure adds nothing.
         drop(comparison::compare(old, current, shared, &kernel.engines, &mut report));

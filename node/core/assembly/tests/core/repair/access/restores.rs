@@ -225,16 +225,48 @@ fn newer_key_versions_decrypt_and_new_keys_count_from_one() {
 }
 
 #[test]
-fn going_forward_again_counts_nothing_as_deleted_that_the_running_state_never_had() {
+fn going_forward_again_lists_all_access_that_returns_and_removes_only_what_is_chosen() {
     let bench = cluster();
-    let revoked = bench.token_auth(&bench.root_token, &json!({}));
+    let accessor =
+        |token: &Value| format!("auth/token/accessors/{}", token["accessor"].as_str().unwrap());
+    let revoke =
+        |token: &Value| put(&bench, "auth/token/revoke", json!({"token": token["client_token"]}));
+    let early = bench.token_auth(&bench.root_token, &json!({}));
     let older = bench.back_up();
     put(&bench, "auth/userpass/users/later", json!({"password": "first"}));
+    put(&bench, "sys/mounts/later", json!({"type": "kv"}));
+    put(&bench, "secret/data/later", json!({"data": {"n": 1}}));
+    let late = bench.token_auth(&bench.root_token, &json!({}));
     let newer = bench.back_up();
+    revoke(&late);
     bench.restore(older);
-    put(&bench, "auth/token/revoke", json!({"token": revoked["client_token"]}));
+    revoke(&early);
+
     let outcome = bench.restore(newer);
-    let accessor = revoked["accessor"].as_str().unwrap();
-    assert_eq!(offers(&outcome), [format!("auth/token/accessors/{accessor}")]);
-    assert!(outcome["warnings"].to_string().contains("newer than one that the cluster has restored"));
+    let mut expected =
+        [&*accessor(&early), &accessor(&late), "auth/userpass/users/later", "sys/mounts/later"]
+            .map(String::from);
+    expected.sort();
+    assert_eq!(offers(&outcome), expected, "{outcome:#}");
+    assert!(
+        outcome["warnings"].to_string().contains("newer than one that the cluster has restored")
+    );
+    put(&bench, &format!("{REPORT}/repeat"), json!({"paths": ["auth/token"]}));
+    assert_eq!(offers(&bench.lost_writes()), expected[2..]);
+    assert!(
+        [early, late].iter().all(|it| !bench.is_valid_token(it["client_token"].as_str().unwrap()))
+    );
+    assert_eq!(bench.read("secret/data/later").unwrap()["data"]["n"], 1);
+}
+
+#[test]
+fn a_backup_from_after_a_restore_has_its_own_removals_repeated() {
+    let it = Removals::new();
+    it.bench.restore(it.backup.clone());
+    put(&it.bench, "auth/userpass/users/later", json!({"password": "first"}));
+    let backup = it.bench.back_up();
+    it.bench.delete("auth/userpass/users/later").unwrap();
+    it.bench.restore_with(backup, &[("repeat_removals", "true")]).unwrap();
+    assert!(it.bench.read("auth/userpass/users/later").is_err());
+    assert_eq!(it.undone(), [""; 0]);
 }

@@ -31,6 +31,11 @@ pub(super) const OPEN_ROLES: [&str; 4] = ["bob", "dan", "eve", "joe"];
 /// Each has an entity of the same name.
 pub(super) const PEOPLE: [&str; 6] = [USER, BOUND_ROLE, "bob", "dan", "eve", "joe"];
 
+/// A policy that is only ever narrowed.
+pub(super) const INVENTORY: &str = "inventory";
+/// What it may read at the start. These paths depend on no mount.
+pub(super) const INVENTORY_PATHS: [&str; 3] = ["sys/mounts", "sys/auth", "sys/policies/acl/admin"];
+
 /// An entity with its authenticator.
 pub(super) struct Person {
     pub(super) entity_id: String,
@@ -52,6 +57,13 @@ impl Person {
 /// A policy rule. `capabilities` are separated by spaces.
 pub(super) fn rule(path: &str, capabilities: &str) -> String {
     format!("path {path:?} {{ capabilities = {:?} }}\n", Vec::from_iter(capabilities.split(' ')))
+}
+
+/// The text of [`INVENTORY`] that allows reads of only the paths in `readable`.
+pub(super) fn inventory_policy(readable: &[&str]) -> String {
+    let rules = INVENTORY_PATHS
+        .map(|path| rule(path, if readable.contains(&path) { "read list" } else { "list" }));
+    rules.concat()
 }
 
 /// Restricts a rule to clients in a network.
@@ -96,6 +108,7 @@ impl Setup<'_> {
             ("admin", all),
             ("readers", rule("+/data/*", "read") + &rule("team/+/data/*", "read")),
             ("banned", rule("+/data/*", "deny")),
+            (INVENTORY, inventory_policy(&INVENTORY_PATHS)),
         ] {
             self.write(&format!("sys/policies/acl/{name}"), json!({"policy": policy}));
         }

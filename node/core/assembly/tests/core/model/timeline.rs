@@ -31,6 +31,8 @@ pub(super) enum Revocation {
     Roles,
     /// A sync source, as a path in the KV mount.
     Source(Namespace, &'static str),
+    /// The capability `read` on a path, in the policy `inventory`.
+    Rule(Namespace, &'static str),
 }
 
 /// A password that was stored in a secret.

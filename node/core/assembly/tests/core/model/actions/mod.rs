@@ -7,6 +7,7 @@ pub(super) mod credentials;
 mod guards;
 pub(super) mod operations;
 mod people;
+pub(super) mod policies;
 mod recovery;
 pub(super) mod roles;
 pub(super) mod secrets;
@@ -102,6 +103,7 @@ pub(super) const PRODUCT: &[Action] = &[
     action("destroy a secret ID", 90, 2, credentials::destroy_secret_id),
     action("grant a role", 60, 2, roles::grant),
     action("take the roles away", 60, 2, roles::revoke),
+    action("narrow a policy", 50, 2, policies::narrow),
     action("share a link", 40, 2, roles::share_link),
     ADD_SOURCE,
     action("remove a sync source", 40, 2, sync::remove_source),

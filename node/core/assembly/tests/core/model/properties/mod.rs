@@ -28,6 +28,7 @@ pub(super) const REQUIRED_EVENTS: &[(Scope, &str, u64)] = &[
     (Access, "an escalation as another", 5),
     (Product, "a revocation since a restored backup", 4),
     (Product, "a lost revocation that a repair repeats", 10),
+    (Product, "a lost narrowing that a repair repeats", 1),
     (Product, "a removal of roles", 10),
     (Product, "a write since a restored backup", 5),
     (Product, "a lease since a restored backup", 2),

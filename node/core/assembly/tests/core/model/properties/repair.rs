@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use super::{leak, undo};
 use crate::model::actions::roles::{self, MEMBER};
-use crate::model::actions::{secrets, sync};
+use crate::model::actions::{policies, secrets, sync};
 use crate::model::record::Kind;
-use crate::model::setup::{NAMESPACES, Namespace};
+use crate::model::setup::{INVENTORY, NAMESPACES, Namespace};
 use crate::model::world::World;
 
 const NO_GRANT: &str = "a repair grants nothing";
@@ -37,7 +37,7 @@ impl Access {
     }
 }
 
-/// Tries every credential, login and sync source. Returns whether each gives access.
+/// Tries every credential, login, sync source and rule. Returns whether each gives access.
 fn outcomes(world: &World, secrets: &[(Namespace, &str)]) -> BTreeMap<String, bool> {
     let mut outcomes = BTreeMap::from([(format!("{MEMBER} reads"), roles::member_reads(world))]);
     for &(namespace, secret) in secrets {
@@ -45,6 +45,8 @@ fn outcomes(world: &World, secrets: &[(Namespace, &str)]) -> BTreeMap<String, bo
         outcomes.extend(requests.map(|(request, it)| (format!("in {namespace:?}, {request}"), it)));
         let sources = sync::sources(world, namespace).into_iter();
         outcomes.extend(sources.map(|path| (format!("{namespace}kv/{path} is synced"), true)));
+        let rules = policies::readable(world, namespace).into_iter();
+        outcomes.extend(rules.map(|path| (format!("{INVENTORY} allows {namespace}{path}"), true)));
     }
     let links = world.record.credentials.iter().filter(|it| it.kind == Kind::WrappingToken);
     outcomes.extend(links.map(|it| (format!("{} opens", it.name), leak::works(world, it))));

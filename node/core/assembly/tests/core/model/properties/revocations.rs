@@ -6,9 +6,10 @@ use serde_json::Value;
 
 use super::leak;
 use crate::model::actions::roles::{self, MEMBER};
-use crate::model::actions::sync;
+use crate::model::actions::{policies, sync};
 use crate::model::cluster::{items, text};
 use crate::model::record::Kind;
+use crate::model::setup::INVENTORY;
 use crate::model::timeline::{Lost, Revocation};
 use crate::model::world::World;
 
@@ -48,6 +49,9 @@ pub(crate) fn check_repair(world: &mut World, lost: &Lost, before: &[Revocation]
         world.record.acknowledged.revocations.insert(revocation);
         if before.contains(&revocation) {
             world.events.push("a lost revocation that a repair repeats");
+            if matches!(revocation, Revocation::Rule(..)) {
+                world.events.push("a lost narrowing that a repair repeats");
+            }
         }
     }
 }
@@ -72,6 +76,7 @@ fn is_undone(world: &World, revocation: Revocation) -> bool {
         Revocation::Credential(id) => leak::works(world, world.record.credential(id)),
         Revocation::Roles => roles::member_reads(world),
         Revocation::Source(namespace, path) => sync::sources(world, namespace).contains(&path),
+        Revocation::Rule(namespace, path) => policies::readable(world, namespace).contains(&path),
     }
 }
 
@@ -83,6 +88,7 @@ fn is_named(world: &World, revocation: Revocation, text: &str) -> bool {
             [MEMBER, "project.shop", "administrators"].iter().any(|it| text.contains(it))
         }
         Revocation::Source(..) => text.contains("webhook/hook"),
+        Revocation::Rule(namespace, _) => text.starts_with(&policies::path(namespace)),
     }
 }
 
@@ -91,5 +97,6 @@ fn describe(world: &World, revocation: Revocation) -> String {
         Revocation::Credential(id) => format!("{} works", world.record.credential(id).name),
         Revocation::Roles => format!("{MEMBER} reads the project's secret"),
         Revocation::Source(namespace, path) => format!("{namespace}kv/{path} is synced"),
+        Revocation::Rule(namespace, path) => format!("{INVENTORY} allows {namespace}{path}"),
     }
 }

@@ -51,7 +51,8 @@ pub fn run(arguments: Arguments) -> anyhow::Result<()> {
         !config.labels.tiebreaker,
         "a tiebreaker cannot be the only member: remove `tiebreaker` from the configuration"
     );
-    if arguments.rehearsal {
+    let is_rehearsal = arguments.rehearsal || survivor.is_marked();
+    if is_rehearsal {
         survivor.rehearse()?;
     }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
@@ -61,7 +62,7 @@ pub fn run(arguments: Arguments) -> anyhow::Result<()> {
         recovery.epoch, recovery.log_id.index
     );
     println!("  conclaved server{}", config_flags(&arguments.config));
-    println!("{}", if arguments.rehearsal { REHEARSAL } else { NEXT_STEPS });
+    println!("{}", if is_rehearsal { REHEARSAL } else { NEXT_STEPS });
     println!("The recovery is recorded in node/recoveries.");
     Ok(())
 }

@@ -62,6 +62,11 @@ impl Survivor {
         self.files.found()
     }
 
+    /// Whether the node is already marked as a drill or rehearsal.
+    pub(crate) fn is_marked(&self) -> bool {
+        self.files.is_marked()
+    }
+
     /// Makes the recovery mark the node for good as a rehearsal.
     pub(crate) fn rehearse(&mut self) -> anyhow::Result<()> {
         self.files.rehearse(SystemClock.wall_ms())

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::sync::mpsc;
 
 use anyhow::Context;
+use conclave_core::Pause;
 use conclave_promotion::internal as promotion;
 use conclave_promotion::{Lineage, SplitMonitor, Successor, last_id, read_position};
 use conclave_proto::v1;
@@ -17,6 +18,7 @@ use conclave_store::snapshot::{Newest, SnapshotStore};
 use conclave_store::state::State;
 
 use super::rehearsal::rehearsal_mark;
+use crate::ledger::view_of;
 
 /// A summary of a survivor's data.
 #[derive(Debug, Clone, Default)]
@@ -134,6 +136,11 @@ impl SurvivorFiles {
         Ok(())
     }
 
+    /// Whether the node's state is already marked as a drill or rehearsal.
+    pub(super) fn is_marked(&self) -> bool {
+        Pause::load(view_of(&self.state).as_ref()).is_ok_and(Pause::is_drill)
+    }
+
     /// Computes the result of [`Self::take_over`] without changing anything.
     ///
     /// # Errors
@@ -171,6 +178,11 @@ impl SurvivorFiles {
         self.clear_quarantine()?;
         history.decided.append(&mut history.pending);
         self.identities.save_promotions(&history)?;
+        if self.mark.is_some() {
+            // Until Raft runs, a node calls the members in its applied state, which are production's.
+            self.found.last = self.log.state().last;
+            self.apply_all().context("the rehearsal's mark cannot be applied; run this again")?;
+        }
         self.log.close();
         self.state.close().context("the state machine was not closed cleanly")?;
         Ok(recovery)

@@ -251,6 +251,9 @@ fn a_marked_rehearsal_fences_nobody_and_turns_no_client_away() {
             .wait_for("sys/seal-status", |status| status["pause_cause"] == "drill");
     }
     offline(&cluster, 3, &["recover", "--confirm", "--rehearsal"]);
+    // The mark and the new membership are in effect before the first start.
+    let again = offline(&cluster, 3, &["recover", "--confirm"]);
+    assert!(again.contains("It is a rehearsal") && !again.contains("is cut off"), "{again}");
     cluster.links.heal();
     cluster.restart("asia");
     cluster.restart("west");
@@ -277,9 +280,9 @@ fn a_marked_rehearsal_fences_nobody_and_turns_no_client_away() {
 }
 
 /// Runs a command of `conclaved` on a stopped node.
-fn offline(cluster: &Regions, index: usize, arguments: &[&str]) {
+fn offline(cluster: &Regions, index: usize, arguments: &[&str]) -> String {
     let node = &cluster.nodes[index];
-    run(Command::new(&node.program).args(arguments).arg("--config").arg(&node.config_file));
+    run(Command::new(&node.program).args(arguments).arg("--config").arg(&node.config_file))
 }
 
 /// Starts a stopped node on another cluster address.

@@ -1,28 +1,36 @@
 //! What describes the cluster rather than its data, and so outlives a restore in place.
 
 use conclave_barrier::ledger::Write;
+use conclave_kernel::errors::from_barrier;
 use conclave_kernel::feature_level::FEATURE_LEVEL_RECORD;
 use conclave_kernel::internal::audit_anchors::SavedAnchors;
 use conclave_kernel::internal::safeguards;
 use conclave_kernel::internal::{clock, tend_clock};
 use conclave_kernel::transaction::update;
-use conclave_kernel::{Error, Kernel, cluster_secrets};
+use conclave_kernel::{Error, Kernel, cluster_secrets, rows};
 use conclave_lost_writes::internal::block_on;
 use conclave_sys_api::internal::discard_used_responses;
 
 /// The cluster secrets that keep their current values.
 const CLUSTER_SECRETS: &[&str] = &[FEATURE_LEVEL_RECORD, safeguards::RECORD];
 
+/// Starts the name of the cluster secret that has a backup schedule's status.
+pub const BACKUP_STATUS_PREFIX: &str = "backup-status-";
+
 /// Runs after the repair of the scratch cluster `restored`, and returns warnings for the operator.
 type Step = fn(replaced: &Kernel, restored: &Kernel) -> Result<Vec<String>, Error>;
 
 /// An asynchronous step runs under [`block_on`].
-const STEPS: &[Step] = &[audit_anchors, rekey_responses, sync_holds];
+const STEPS: &[Step] = &[audit_anchors, backup_statuses, rekey_responses, sync_holds];
 
 /// Copies the [`CLUSTER_SECRETS`]. It runs before the repair, which depends on them.
 pub(super) fn settings(replaced: &Kernel, restored: &Kernel) -> Result<(), Error> {
+    copy_secrets(replaced, restored, CLUSTER_SECRETS)
+}
+
+fn copy_secrets(replaced: &Kernel, restored: &Kernel, names: &[&str]) -> Result<(), Error> {
     block_on(update(&restored.barrier, |tx, _| {
-        for name in CLUSTER_SECRETS {
+        for name in names {
             if let Some(value) = cluster_secrets::get(&mut replaced.transaction(), name)? {
                 cluster_secrets::put(tx, name, &value)?;
             }
@@ -58,6 +66,17 @@ pub(super) fn the_rest(replaced: &Kernel, restored: &Kernel) -> Result<Vec<Strin
 /// Keeps the anchors of the audit logs.
 fn audit_anchors(replaced: &Kernel, restored: &Kernel) -> Result<Vec<String>, Error> {
     block_on(SavedAnchors::read(&replaced.barrier)?.write(&restored.barrier))?;
+    Ok(Vec::new())
+}
+
+/// Keeps the status of each backup schedule, which knows the order of its files and the protected ones.
+fn backup_statuses(replaced: &Kernel, restored: &Kernel) -> Result<Vec<String>, Error> {
+    let mut directory = rows::cluster_secret(BACKUP_STATUS_PREFIX);
+    directory.segments.pop();
+    let listed = replaced.transaction().list(&directory, None, usize::MAX).map_err(from_barrier)?;
+    let names = listed.names.iter().map(String::as_str);
+    let statuses = Vec::from_iter(names.filter(|name| name.starts_with(BACKUP_STATUS_PREFIX)));
+    copy_secrets(replaced, restored, &statuses)?;
     Ok(Vec::new())
 }
 

@@ -20,6 +20,7 @@ use conclave_gateway::SnapshotBytes;
 use conclave_seal::Seals;
 use conclave_store::disk::Disk;
 use conclave_store::snapshot::SnapshotError;
+use conclave_store::state::StateError;
 use futures::StreamExt as _;
 use futures::stream;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit};
@@ -168,7 +169,12 @@ impl Backups {
                 }
                 Some(copied) => copied,
             };
-            let writer = writer.map_err(|error| io::Error::other(error.to_string()))?;
+            let writer = writer.map_err(|error| match error {
+                BackupError::State(SnapshotError::State(StateError::Restoring)) => {
+                    io::Error::other(StateError::Restoring)
+                }
+                error => io::Error::other(error.to_string()),
+            })?;
             Ok(if is_framed { writer.framed() } else { writer })
         })
     }

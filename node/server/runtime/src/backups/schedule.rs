@@ -1,16 +1,18 @@
 //! Runs the `backup` blocks on the leader: write, verify, store, and only then delete old backups.
 
 use std::fs::File;
-use std::io::Write as _;
+use std::io::{self, Write as _};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
 use conclave_core::Error;
+use conclave_core::internal::BACKUP_STATUS_PREFIX;
 use conclave_core::reserve::{self, Claim};
 use conclave_network::Outbound;
 use conclave_ports::Ports;
+use conclave_store::state::StateError;
 use prost::Message as _;
 use serde_json::{Map, Value};
 
@@ -110,6 +112,10 @@ impl BackupScheduler {
         status.start(now_ms);
         self.store_status(schedule, &status).await?;
         let outcome = self.back_up(running, schedule, &mut status).await;
+        if outcome.as_ref().is_err_and(met_restore) {
+            tracing::info!(name = schedule.name, "a scheduled backup is postponed by a restore");
+            return self.abandon_attempt(schedule).await;
+        }
         let error = outcome.err().map(|error| format!("{error:#}"));
         if let Some(error) = &error {
             metrics::counter!(FAILURES, "name" => schedule.name.clone()).increment(1);
@@ -254,13 +260,19 @@ impl Stores {
     }
 }
 
+/// Whether a backup could not start because a restore is in progress.
+fn met_restore(error: &anyhow::Error) -> bool {
+    let cause = error.downcast_ref::<io::Error>().and_then(io::Error::get_ref);
+    matches!(cause.and_then(|it| it.downcast_ref::<StateError>()), Some(StateError::Restoring))
+}
+
 fn decode_status(stored: &[u8]) -> Result<ScheduleStatus, Error> {
     ScheduleStatus::decode(stored)
         .map_err(|error| Error::internal(format!("corrupt backup status: {error}")))
 }
 
 fn record_name(schedule: &Schedule) -> String {
-    format!("backup-status-{}", schedule.name)
+    format!("{BACKUP_STATUS_PREFIX}{}", schedule.name)
 }
 
 const FAILURES: &str = "conclave_backup_failures_total";

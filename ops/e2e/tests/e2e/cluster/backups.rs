@@ -82,6 +82,15 @@ fn a_directory_keeps_the_latest_backups_and_a_failure_removes_none() {
 }
 
 #[test]
+fn a_restore_keeps_the_status_of_a_schedule() {
+    let mut nodes = Deployment::new(&[], &local("1h"));
+    nodes.start(1);
+    let before = nodes.wait(1, STATUS, |status| status["size_bytes"].as_u64() > Some(0));
+    restore(&nodes, &files(&nodes.path("backups"))[0]);
+    assert_eq!(nodes.wait(1, STATUS, |_| true), before);
+}
+
+#[test]
 fn a_backup_that_is_named_in_the_future_is_not_the_newest_and_expires() {
     let mut nodes = Deployment::new(&[], &local("1s"));
     let directory = nodes.path("backups");

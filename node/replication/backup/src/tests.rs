@@ -188,6 +188,15 @@ fn a_truncated_file_is_refused() {
 }
 
 #[test]
+fn only_the_start_of_a_backup_is_called_truncated() {
+    for (file, cause) in
+        [(&b""[..], "empty"), (&b"text"[..], "another format"), (&b"\x1f\x8b"[..], "truncated")]
+    {
+        assert!(refused(file).contains(cause), "{cause}");
+    }
+}
+
+#[test]
 fn trailing_data_is_refused() {
     let backup = save(&state(5), SEED);
     for rest in [&b"\0"[..], b"x", &backup, &gzip(b""), &gzip(b"more")] {

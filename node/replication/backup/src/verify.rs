@@ -1,7 +1,7 @@
 //! Backup verification.
 
 use std::fs::{self, File};
-use std::io::{self, BufReader, Write as _};
+use std::io::{self, BufRead as _, BufReader, Write as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -33,8 +33,7 @@ pub struct Verified {
 /// The first failed check.
 pub fn verify(archive: File, dir: SpoolDir) -> Result<Verified, BackupError> {
     let archive_bytes = archive.metadata()?.len();
-    let reader = BufReader::with_capacity(CHUNK_BYTES, archive);
-    let mut members = Members::new(GzDecoder::new(reader));
+    let mut members = open(BufReader::with_capacity(CHUNK_BYTES, archive))?;
     let meta = members.read_member(META, manifest::BYTES_MAX)?;
     let manifest = Manifest::decode(&meta)?;
     let state_path = state_path(dir.path(), manifest.index);
@@ -73,9 +72,18 @@ impl Verified {
 /// # Errors
 /// The file does not start with a manifest.
 pub fn inspect(archive: File) -> Result<Manifest, BackupError> {
-    let reader = BufReader::new(archive);
-    let mut members = Members::new(GzDecoder::new(reader));
+    let mut members = open(BufReader::new(archive))?;
     Manifest::decode(&members.read_member(META, manifest::BYTES_MAX)?)
+}
+
+/// Checks the start of the file, because the decoder reports any short file as truncated.
+fn open(mut reader: BufReader<File>) -> Result<Members<GzDecoder<BufReader<File>>>, BackupError> {
+    match reader.fill_buf()? {
+        [] => return Err(layout("the file is empty")),
+        [0x1f] | [0x1f, 0x8b, ..] => {}
+        _ => return Err(layout("the file has another format")),
+    }
+    Ok(Members::new(GzDecoder::new(reader)))
 }
 
 /// Unpacks the state file and returns its digest.

@@ -229,7 +229,7 @@ fn render_status(response: &Response, is_verification: bool, format: Format) -> 
     Output::new(output::pairs(rows))
 }
 
-/// Renders the new shares, which are shown only once.
+/// Renders the new shares.
 fn render_keys(response: &Response, plan: &Response, format: Format) -> Output {
     if !format.is_table() {
         return Output::document(format, &response.data);
@@ -256,8 +256,8 @@ fn render_keys(response: &Response, plan: &Response, format: Format) -> Output {
         )
     } else {
         format!(
-            "The key is split into {shares} new shares, which are shown only once. Give each to \
-             a\ndifferent person. The old shares are no longer valid.\n"
+            "The key is split into {shares} new shares. Give each to a different person.\n\
+             The old shares are no longer valid.\n"
         )
     };
     if response.data["backup"] == true {

@@ -380,6 +380,9 @@ pub(super) fn retry_ms(failures: u32) -> u64 {
     (1000 << failures.min(20)).min(RETRY_MS_MAX)
 }
 
+const NOT_ON_DRILL: &str =
+    "this cluster is a drill or rehearsal, so it never revokes a credential in an external system";
+
 /// Attempts a pending revocation now, ignoring its backoff.
 pub async fn try_now(kernel: &Kernel, id: &LeaseId, lease: &LeaseRecord) -> Result<(), Error> {
     let origin = Origin::of(kernel, &mut kernel.transaction(), id, lease)?;
@@ -387,7 +390,11 @@ pub async fn try_now(kernel: &Kernel, id: &LeaseId, lease: &LeaseRecord) -> Resu
     // The lease is already invalid, so no error may claim that nothing was executed.
     let Attempts { held, last_error, .. } = attempts.map_err(errors::after_commit)?;
     let Some(error) = last_error.or_else(|| (held > 0).then(Pause::refusal)) else { return Ok(()) };
-    let next = match Pause::at(&kernel.transaction()).is_ok_and(Pause::is_paused) {
+    let pause = Pause::at(&kernel.transaction()).ok();
+    if pause.is_some_and(Pause::is_drill) {
+        return Err(Error::invalid(format!("the lease has ended; {NOT_ON_DRILL}")));
+    }
+    let next = match pause.is_some_and(Pause::is_paused) {
         true => "waits for the end of the pause, or for `conclave lease retry`",
         false => "will be retried",
     };
@@ -418,10 +425,13 @@ pub async fn try_below(kernel: &Kernel, path: &str, forced: bool) -> Result<usiz
         all = all.merge(revoke_all(kernel, &origin, &names, names.len(), Trigger::Request).await?);
     }
     if let Attempts { revoked, failed, held: held @ 1.., .. } = all {
+        let why = match Pause::at(&kernel.transaction()).is_ok_and(Pause::is_drill) {
+            true => NOT_ON_DRILL.to_owned(),
+            false => Pause::refusal().message,
+        };
         let message = format!(
             "all leases have ended (credentials revoked: {revoked}, failed: {failed}, left to the \
-             original: {held}); {}",
-            Pause::refusal().message
+             original: {held}); {why}"
         );
         return Err(Error::invalid(message));
     }

@@ -126,7 +126,9 @@ impl Backups {
         }
         if pause.is_paused() {
             let unmarked = if pause.is_copy() { COPY } else { STILL_PAUSED };
-            plan.warnings.push(if pause.is_drill() { DRILL } else { unmarked }.to_owned());
+            let drill =
+                if attempt.is_preview && !self.base.is_drill() { BECOMES_DRILL } else { DRILL };
+            plan.warnings.push(if pause.is_drill() { drill } else { unmarked }.to_owned());
         }
         Ok(plan)
     }
@@ -270,6 +272,8 @@ const COPY: &str = "The data is another cluster's, so this cluster is paused aft
                     revokes no leases, rotates no passwords and takes no scheduled backups. If the \
                     other cluster is gone for good, run `conclave operator resume`.";
 const DRILL: &str = "This cluster is a drill: it calls no external system, and cannot be resumed.";
+const BECOMES_DRILL: &str = "The restore would make this cluster a drill for good: it could then \
+                             call no external system, and could not be resumed.";
 const DRILL_IN_PLACE: &str = "the backup was refused and nothing changed: it is this cluster's own, and \
                               a drill would mark this cluster for good; run it on a separate cluster";
 const STILL_PAUSED: &str =

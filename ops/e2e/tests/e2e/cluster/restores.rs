@@ -115,6 +115,8 @@ fn a_drill_stays_marked_and_calls_nothing_of_production() {
     };
     assert_eq!(restore(&api, "drill=true"), 400, "production cannot be marked");
 
+    let plan = cli(&copy, &format!("operator snapshot restore -force -drill -dry-run {backup}"));
+    assert!(plan.contains("would make this cluster a drill"), "{plan}");
     let output = cli(&copy, &format!("operator snapshot restore -force -drill {backup}"));
     assert!(output.contains("is a drill"), "{output}");
     copy.kill(1);

@@ -195,7 +195,9 @@ fn report(Report { reports, findings, writes, complete, incomplete, .. }: &Repor
         vec![text(&it.node), text(it.epoch), text(it.entries), text(it.omitted), may_delete]
     };
     let mut parts = vec![match reports.is_empty() {
-        true => "No node has reported since a forced promotion.\n".to_owned(),
+        true => {
+            "No node has reported lost writes from a forced promotion or a restore.\n".to_owned()
+        }
         false => output::table(&titles, &Vec::from_iter(reports.iter().map(row))),
     }];
     parts.extend(reports.iter().filter_map(|it| {

@@ -139,8 +139,28 @@ fn check_fixture(format: &str) -> anyhow::Result<()> {
     expected
         .requests
         .retain(|request| !request.expect.values().any(|it| it == "sys/wrapping/wrap"));
+    let webhooks = expected.requests.iter_mut().filter(|it| it.path.starts_with(WEBHOOKS));
+    webhooks.flat_map(|it| it.expect.values_mut()).for_each(expect_pending);
     expected.check(&copy, "restored backup");
     Ok(())
+}
+
+/// Turns synced items into pending ones. A new cluster cannot know what a webhook has received since
+/// the backup.
+fn expect_pending(value: &mut Value) {
+    match value {
+        Value::String(status) if status == "SYNCED" => *status = "PENDING".into(),
+        Value::String(status) if status == "synced" => *status = "pending".into(),
+        Value::Array(all) => all.iter_mut().for_each(expect_pending),
+        Value::Object(fields) => {
+            if let Some(synced) = fields.get("synced").and_then(Value::as_u64) {
+                fields["pending"] = (synced + fields["pending"].as_u64().unwrap()).into();
+                fields["synced"] = 0.into();
+            }
+            fields.values_mut().for_each(expect_pending);
+        }
+        _ => {}
+    }
 }
 
 #[derive(Deserialize)]
@@ -241,6 +261,8 @@ fn allow_plugin(root: &Api, entry: &str) {
 }
 
 const ADDED_FIELDS: [&str; 1] = ["login_name"];
+
+const WEBHOOKS: &str = "sys/sync/destinations/webhook/";
 
 const NODE: &str = "node-1";
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use conclave_destinations::{Granularity, Value};
+use conclave_kernel::internal::clock;
 use conclave_kernel::mounts::MountRecord;
 use conclave_kernel::{Error, ErrorCode, Kernel, Operation};
 use conclave_mount::internal::{SyncSource, sync_source_of};
@@ -230,6 +231,7 @@ impl Reader<'_> {
         let path = read_path(self.kernel, mount, name);
         let Some((data, _)) = self.get(mount, Operation::Read, &path, Page::default()).await?
         else {
+            Box::pin(self.check_expiry(mount, name)).await?;
             return Ok(None);
         };
         if is_versioned(self.kernel, mount) {
@@ -245,6 +247,43 @@ impl Reader<'_> {
             fields.retain(|name, _| !SCHEDULE_FIELDS.contains(&name.as_str()));
         }
         Ok(Some(Secret { version: 0, written_ms: None, expires_ms: 0, fields, is_marked: false }))
+    }
+
+    /// Fails if an unreadable secret has only expired by a time that a clock hold doubts. As a
+    /// fault, it is sent nowhere, and its copies stay.
+    async fn check_expiry(&self, mount: &MountRecord, name: &str) -> Result<(), Error> {
+        #[derive(Deserialize)]
+        struct Metadata {
+            current_version: u64,
+            versions: BTreeMap<String, Version>,
+            custom_metadata: Option<BTreeMap<String, String>>,
+        }
+        #[derive(Deserialize)]
+        struct Version {
+            deletion_time: Option<String>,
+            destroyed: bool,
+            deleted_by: Option<serde::de::IgnoredAny>,
+        }
+        let erasure_ms = clock::erasure_ms_at(&self.kernel.transaction(), self.now_ms)?;
+        if erasure_ms == self.now_ms || !is_versioned(self.kernel, mount) {
+            return Ok(());
+        }
+        let path = format!("metadata/{name}");
+        let Some((data, _)) = self.get(mount, Operation::Read, &path, Page::default()).await?
+        else {
+            return Ok(());
+        };
+        let Metadata { current_version, mut versions, custom_metadata } = parse(&data)?;
+        let is_marked = custom_metadata.is_some_and(|it| it.contains_key(BLOCK_MARK));
+        let expired_ms = versions
+            .remove(&current_version.to_string())
+            .filter(|it| !is_marked && !it.destroyed && it.deleted_by.is_none())
+            .and_then(|it| parse_time(it.deletion_time));
+        if expired_ms.is_some_and(|ms| ms > erasure_ms) {
+            let text = "it has expired, but its copies stay until the clock hold ends";
+            return Err(Error::invalid(text));
+        }
+        Ok(())
     }
 
     /// Sends a read or a scan to the mount's engine. Returns the response's data and whether a list

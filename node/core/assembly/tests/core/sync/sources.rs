@@ -114,6 +114,30 @@ fn an_expired_version_is_deleted_and_lost_events_are_made_up_for() {
 }
 
 #[test]
+fn a_clock_hold_keeps_the_copies_of_what_has_only_expired() {
+    let site = Site::new();
+    let (path, fake) = site.connect("store", GitLab::default());
+    site.write("secret/config", &json!({"delete_version_after": "720h"})).unwrap();
+    site.associate(&path, "secret/");
+    for name in ["a", "b", "c", "d"] {
+        site.put(name, &json!({name: "1"}));
+    }
+    site.run();
+    site.step_wall_clock_ms(365 * 86_400_000);
+    site.run_for(61, 61_000);
+    assert_eq!(fake.lock().unwrap().values().len(), 4);
+    site.write("secret/delete/b", &json!({"versions": [1]})).unwrap();
+    site.write("secret/destroy/c", &json!({"versions": [1]})).unwrap();
+    let mark = json!({"custom_metadata": {"conclave-sync": "never"}});
+    site.write("secret/metadata/d", &mark).unwrap();
+    site.run_for(61, 61_000);
+    assert_eq!(fake.lock().unwrap().values(), map([("A", "1")]));
+    site.write("sys/clock/confirm", &json!({})).unwrap();
+    site.run_for(122, 61_000);
+    assert_eq!(fake.lock().unwrap().values(), map([]));
+}
+
+#[test]
 fn a_rotated_password_arrives_by_itself() {
     let site = Site::new();
     let (path, fake) = site.connect("store", GitLab::default());

@@ -230,6 +230,8 @@ pub struct AreaContext<'a> {
     pub old_mount_record: Option<&'a MountRecord>,
     pub(crate) branch: &'a str,
     pub(crate) shared: u64,
+    /// How far the old cluster has set back the dates from the time of the fork.
+    pub(crate) set_back_ms: u64,
     pub(crate) pass: Pass<'a>,
     /// The findings of the removals that [`Pass::Keep`] has not applied.
     pub(crate) offered: Vec<Finding>,

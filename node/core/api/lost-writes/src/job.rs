@@ -228,6 +228,7 @@ impl Step<'_> {
             pipeline: self.pipeline,
             tx,
             now_ms,
+            set_back_ms: self.branch.set_back_ms,
             row: &row,
             namespace,
             mount: mount.as_deref(),

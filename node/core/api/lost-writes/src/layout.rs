@@ -73,6 +73,9 @@ pub(crate) struct Branch {
     /// Set if a restore has replaced this history.
     #[prost(message, optional, tag = "9")]
     pub(crate) replaced: Option<Replaced>,
+    /// How far the old cluster's set-backs have moved the dates from the time of the fork.
+    #[prost(uint64, tag = "10")]
+    pub(crate) set_back_ms: u64,
 }
 
 /// The state that a restore has replaced.
@@ -323,12 +326,13 @@ mod tests {
             gaps,
             finished: Some(position),
             replaced: None,
+            set_back_ms: 0,
         };
         let golden = "080112060801100218031a04080110022004280530023a0167420408011002";
         assert_eq!(hex::encode(branch.encode_to_vec()), golden);
         let replaced = Some(Replaced { file: "f".into(), is_released: true, purpose: 0 });
-        let restored = Branch { replaced, ..branch }.encode_to_vec();
-        assert_eq!(hex::encode(restored), format!("{golden}4a050a01661001"));
+        let restored = Branch { replaced, set_back_ms: 6, ..branch }.encode_to_vec();
+        assert_eq!(hex::encode(restored), format!("{golden}4a050a016610015006"));
         let header =
             Header { mount: vec![1], path: "p".into(), revision: 3, position, cursor: "c".into() };
         assert_eq!(hex::encode(header.encode_to_vec()), "0a010112017018032204080110022a0163");

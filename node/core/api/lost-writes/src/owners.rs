@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use conclave_barrier::MountId;
 use conclave_kernel::mounts::SYNC_ID;
-use conclave_kernel::{Error, ErrorCode, rows};
+use conclave_kernel::{Error, ErrorCode};
 use conclave_mount::Request;
 use conclave_mount::repair::{Fate, Finding, LostRow, Severity, Status};
 
@@ -52,8 +52,7 @@ pub(crate) async fn offer(
     decisions::name_deleters(cx, lost)?;
     let name = first_name(cx.row);
     let is_companion = name == "trash"
-        || cx.mount.is_none() && COMPANIONS.contains(&name)
-        || lost.is_restore && *cx.row == rows::discarded_periods();
+        || cx.mount.is_none() && COMPANIONS.contains(&name);
     let is_reported = lost.is_claimed() || !lost.findings().is_empty() || !cx.offered.is_empty();
     Ok(if is_reported || is_companion { None } else { unclaimed(cx, lost) })
 }
@@ -62,7 +61,14 @@ fn call_engine(cx: &mut AreaContext<'_>, lost: &mut LostRow<'_>) -> Result<(), E
     let Some(mount) = cx.mount else { return Ok(()) };
     let (kernel, engine) = (cx.kernel, cx.kernel.engines.of(mount)?);
     let request = Request::internal(lost.path, cx.now_ms, Arc::new(mount.view(&kernel.settings)));
-    kernel.in_mount(cx.tx, mount, &request, |cx| engine.repair(cx, lost))
+    // The engine compares the old cluster's dates with the fork's, so both must have moved alike.
+    let fork = lost.fork;
+    if engine.dated_rows().is_some() {
+        lost.fork.fork_ms = fork.fork_ms.saturating_sub(cx.set_back_ms);
+    }
+    let repaired = kernel.in_mount(cx.tx, mount, &request, |cx| engine.repair(cx, lost));
+    lost.fork = fork;
+    repaired
 }
 
 fn unmounted(cx: &AreaContext<'_>) -> Finding {
@@ -104,6 +110,7 @@ fn only(cx: &AreaContext<'_>) -> &'static str {
 
 /// Rows of the core that only accompany another change.
 const COMPANIONS: &[&str] = &[
+    "discarded-periods",
     "lease-tidy",
     "namespace-secrets",
     "namespaces",

@@ -6,6 +6,7 @@ use std::sync::{Arc, Weak};
 use conclave_barrier::{Barrier, MountId, NamespaceId, Path, Transaction};
 use conclave_kernel::errors::from_barrier;
 use conclave_kernel::feature_level::FEATURE_LEVEL_RECORD;
+use conclave_kernel::internal::clock::SetBacks;
 use conclave_kernel::mounts::{EngineRegistry, MountRecord};
 use conclave_kernel::{Error, ErrorCode, Kernel, cluster_secrets, namespaces, rows, transaction};
 use conclave_mount::repair::{Fate, Finding, Fork, Severity, Status};
@@ -127,9 +128,21 @@ pub(crate) fn upload_rows(
     first: Upload,
     deliver: &mut Deliver<'_>,
 ) -> Result<Option<Wait>, Error> {
-    let next = Upload { is_first: true, ..first };
+    let mut next = Upload { is_first: true, ..first };
+    next.state.set_back_ms = set_back_ms(sides, next.state.fork.fork_ms)?;
     Uploader { sides, engines, has_journal, deliver, next, bytes: 0, visited: 0, is_cut_off: false }
         .run()
+}
+
+/// Computes how far the set-backs that only the old cluster has made move a date of `fork_ms`.
+fn set_back_ms(sides: &Sides, fork_ms: u64) -> Result<u64, Error> {
+    let steps = |side| {
+        let tx = sides.begin(side, NamespaceId::ROOT)?;
+        SetBacks::load(tx.view().as_ref()).map(|it| it.steps)
+    };
+    let (old, current) = (steps(Side::Old)?, steps(Side::Current)?);
+    let lost = old.iter().filter(|step| !current.contains(step));
+    Ok(fork_ms - lost.fold(fork_ms, |ms, step| step.event(ms)))
 }
 
 /// What must happen before a node can upload more.

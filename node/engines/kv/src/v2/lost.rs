@@ -55,7 +55,8 @@ pub(crate) fn repair(
     };
     let current = SecretRecord::load(storage, name)?;
     let mut shared = current.clone().filter(|it| it.object_id == old.object_id);
-    if let Some(shared) = &shared {
+    if let Some(shared) = &mut shared {
+        align_times(lost, &old, shared)?;
         report_removals(lost, name, &old, shared, now_ms);
     } else if let (Some(_), Fate::Unchanged | Fate::Rewritten) = (&current, lost.fate) {
         let text =
@@ -274,6 +275,28 @@ fn missing_versions(
             finding
         }
     }
+}
+
+/// Gives the versions from before the fork the times that they have in `old`, so that they are
+/// recognized after either cluster has set its time back. `shared` is a copy that is never stored.
+fn align_times(
+    lost: &mut LostRow<'_>,
+    old: &SecretRecord,
+    shared: &mut SecretRecord,
+) -> Result<(), EngineError> {
+    let last = match lost.fate {
+        Fate::Unchanged => shared.current_version,
+        Fate::Rewritten => lost.decode_fork::<SecretRecord>()?.map_or(0, |it| it.current_version),
+        Fate::Absent | Fate::Deleted => 0,
+    };
+    for ours in shared.versions.iter_mut().filter(|it| it.number <= last) {
+        let Some(theirs) = old.version(ours.number) else { continue };
+        // After an earlier restore, the replaced state may have used the number again, but later.
+        if !lost.is_restore || theirs.created_ms < ours.created_ms {
+            ours.created_ms = theirs.created_ms;
+        }
+    }
+    Ok(())
 }
 
 fn same_version<'a>(

@@ -59,6 +59,33 @@ proptest! {
 }
 
 #[test]
+fn a_lost_set_back_hides_no_write_and_invents_none() {
+    const STEP_MS: i64 = 7_200_000;
+    for is_restore in [false, true] {
+        let east = bench();
+        east.step_wall_clock_ms(STEP_MS);
+        for name in ["shared", "deleted", "destroyed"] {
+            put(&east, name, "1");
+        }
+        east.step_wall_clock_ms(-STEP_MS);
+        let (west, backup) = (east.fork(), east.back_up());
+        post(&east, "sys/clock/set-back", json!({}));
+        east.wait_ms(1000);
+        put(&east, "new", "1");
+        post(&east, "secret/delete/deleted", json!({"versions": [1]}));
+        post(&east, "secret/destroy/destroyed", json!({"versions": [1]}));
+        let (report, repaired) =
+            if is_restore { (east.restore(backup), &east) } else { (west.repair_from(&east), &west) };
+        assert_eq!(paths(repaired), ["secret/new"], "{report:#}");
+        assert_eq!(finding(&report, "secret/deleted")["kind"], "version-delete");
+        assert_eq!(finding(&report, "secret/destroyed")["kind"], "version-destroy");
+        let findings = report["findings"].as_array().unwrap();
+        assert!(findings.iter().all(|it| it["kind"] != "record"), "{report:#}");
+        restore(repaired, "secret/new").unwrap();
+    }
+}
+
+#[test]
 fn a_finding_names_each_lost_version() {
     let east = bench();
     put(&east, "a", "shared");

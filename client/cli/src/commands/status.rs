@@ -117,7 +117,7 @@ async fn is_replaced(context: &Context) -> bool {
 }
 
 /// The body of a status endpoint. The status is shown without it if a proxy does not pass it on.
-async fn read<T: ResponseData>(
+pub(super) async fn read<T: ResponseData>(
     context: &Context,
     route: Route<(), T>,
     query: &[(&str, &str)],

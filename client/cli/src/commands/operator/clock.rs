@@ -6,6 +6,7 @@ use conclave_routes::fields::Boolean;
 use conclave_routes::status::{self, ClockHold};
 
 use crate::commands::confirmation::Confirmation;
+use crate::commands::status::read as read_status;
 use crate::{Context, Failure, Output};
 
 #[derive(Debug, Subcommand)]
@@ -31,6 +32,9 @@ impl Clock {
         context.allow_long_requests();
         let (format, api) = (context.format()?, context.plain_api().await?);
         let request = ClockRequest { force: Some(Boolean(options.force)) };
+        if options.confirmation.will_ask(context) {
+            Box::pin(show_times(context)).await;
+        }
         if matches!(self, Self::Confirm(_)) {
             options.confirmation.ask(context, "Erase what has expired by the cluster time")?;
             let sent = api.send("confirming the time", &CONFIRM.call(&[], &request)).await?;
@@ -51,6 +55,21 @@ impl Clock {
                 it.time
             )
         })
+    }
+}
+
+/// Prints the hold and the skew, on which the answer to the question depends.
+async fn show_times(context: &Context) {
+    let Some(health) = read_status(context, status::HEALTH, &[("tiebreakercode", "200")]).await
+    else {
+        return crate::terminal::warn("cannot read the cluster's times; see `conclave status`");
+    };
+    let rows = status_rows(&health.clock);
+    if rows.is_empty() {
+        eprintln!("There is no clock hold, and this node's clock agrees with the cluster time.");
+    }
+    for (name, text) in rows {
+        eprintln!("{name}: {text}");
     }
 }
 

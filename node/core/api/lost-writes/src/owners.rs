@@ -51,8 +51,7 @@ pub(crate) async fn offer(
     }
     decisions::name_deleters(cx, lost)?;
     let name = first_name(cx.row);
-    let is_companion = name == "trash"
-        || cx.mount.is_none() && COMPANIONS.contains(&name);
+    let is_companion = name == "trash" || cx.mount.is_none() && COMPANIONS.contains(&name);
     let is_reported = lost.is_claimed() || !lost.findings().is_empty() || !cx.offered.is_empty();
     Ok(if is_reported || is_companion { None } else { unclaimed(cx, lost) })
 }

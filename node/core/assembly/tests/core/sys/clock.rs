@@ -126,6 +126,21 @@ fn a_set_back_keeps_the_lifetimes_from_before_and_during_a_wrong_time() {
 }
 
 #[test]
+fn a_set_back_names_the_rules_that_keep_a_wrong_date_and_a_retry_names_the_set_back() {
+    let bench = Bench::new();
+    let dated = r#"path "a" { capabilities = ["read"], expiration = "2999-01-01T00:00:00Z" }"#;
+    bench.write_policy("earlier", dated);
+    bench.step_wall_clock_ms(YEAR_MS);
+    bench.write_policy("dated", dated);
+    bench.write_policy("lasting", r#"path "a" { capabilities = ["read"] }"#);
+    bench.step_wall_clock_ms(-YEAR_MS);
+    let warnings = bench.post(SET_BACK, &json!({})).unwrap().warnings;
+    assert!(warnings.concat().ends_with(r#"too long: "dated""#), "{warnings:?}");
+    let retry = bench.write(SET_BACK, &json!({})).unwrap_err();
+    assert!(retry.message.contains("an earlier set-back took effect"), "{retry}");
+}
+
+#[test]
 fn a_new_leader_finishes_a_set_back() {
     let mut bench = bench();
     bench.step_wall_clock_ms(YEAR_MS);

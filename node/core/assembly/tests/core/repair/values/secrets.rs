@@ -74,8 +74,11 @@ fn a_lost_set_back_hides_no_write_and_invents_none() {
         put(&east, "new", "1");
         post(&east, "secret/delete/deleted", json!({"versions": [1]}));
         post(&east, "secret/destroy/destroyed", json!({"versions": [1]}));
-        let (report, repaired) =
-            if is_restore { (east.restore(backup), &east) } else { (west.repair_from(&east), &west) };
+        let (report, repaired) = if is_restore {
+            (east.restore(backup), &east)
+        } else {
+            (west.repair_from(&east), &west)
+        };
         assert_eq!(paths(repaired), ["secret/new"], "{report:#}");
         assert_eq!(finding(&report, "secret/deleted")["kind"], "version-delete");
         assert_eq!(finding(&report, "secret/destroyed")["kind"], "version-destroy");

@@ -168,7 +168,10 @@ const KINDS: &[(&str, Treatment)] = &[
         Ignored("they include keys, so none is uploaded, nor is the trash's retention"),
     ),
     ("cors", Handled),
-    ("discarded-periods", Ignored("it accompanies a set-back, or a restore, of which the node warns")),
+    (
+        "discarded-periods",
+        Ignored("it accompanies a set-back, or a restore, of which the node warns"),
+    ),
     ("held-requests", Named("its token was lost too, so the requester must ask again")),
     ("identity", Handled),
     ("import", Named("it describes an import, which must be repeated")),

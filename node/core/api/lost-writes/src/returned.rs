@@ -83,7 +83,9 @@ impl Returned {
         }
         let mut fork = Fork::default();
         (fork.revision, fork.fork_ms, fork.old_ms) = (self.shared, self.fork_ms, view.stamped_ms());
-        let state = Branch { epoch, fork, position, ..Branch::default() };
+        let own = SetBacks::load(sides.begin(Side::Current, NamespaceId::ROOT)?.view().as_ref())?;
+        let set_back_ms = set_back_ms(old, &own, fork.fork_ms);
+        let state = Branch { epoch, fork, position, set_back_ms, ..Branch::default() };
         let first = Upload { branch, state, findings: leading(), ..Upload::default() };
         upload_rows(&sides, engines, self.journal_gap(old).is_none(), first, deliver)
     }
@@ -128,21 +130,17 @@ pub(crate) fn upload_rows(
     first: Upload,
     deliver: &mut Deliver<'_>,
 ) -> Result<Option<Wait>, Error> {
-    let mut next = Upload { is_first: true, ..first };
-    next.state.set_back_ms = set_back_ms(sides, next.state.fork.fork_ms)?;
+    let next = Upload { is_first: true, ..first };
     Uploader { sides, engines, has_journal, deliver, next, bytes: 0, visited: 0, is_cut_off: false }
         .run()
 }
 
 /// Computes how far the set-backs that only the old cluster has made move a date of `fork_ms`.
-fn set_back_ms(sides: &Sides, fork_ms: u64) -> Result<u64, Error> {
-    let steps = |side| {
-        let tx = sides.begin(side, NamespaceId::ROOT)?;
-        SetBacks::load(tx.view().as_ref()).map(|it| it.steps)
-    };
-    let (old, current) = (steps(Side::Old)?, steps(Side::Current)?);
-    let lost = old.iter().filter(|step| !current.contains(step));
-    Ok(fork_ms - lost.fold(fork_ms, |ms, step| step.event(ms)))
+pub(crate) fn set_back_ms(old: &Barrier, current: &SetBacks, fork_ms: u64) -> u64 {
+    // Damaged old data must not stop the rest of the repair.
+    let old = SetBacks::load(&*old.ledger().view()).unwrap_or_default();
+    let lost = old.steps.iter().filter(|step| !current.steps.contains(step));
+    fork_ms.saturating_sub(lost.fold(fork_ms, |ms, step| step.event(ms)))
 }
 
 /// What must happen before a node can upload more.

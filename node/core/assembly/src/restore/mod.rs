@@ -12,6 +12,7 @@ use conclave_barrier::ledger::{Ledger, ReadPoint};
 use conclave_barrier::{Barrier, NamespaceId, seal_record};
 use conclave_kernel::audit_devices::NoAuditSinks;
 use conclave_kernel::errors::from_barrier;
+use conclave_kernel::internal::clock::SetBacks;
 use conclave_kernel::internal::lineage::{Lineage, Origin};
 use conclave_kernel::internal::safeguards;
 use conclave_kernel::kernel::CoreParts;
@@ -89,13 +90,14 @@ pub fn merge(core: &Core, copy: Arc<dyn Ledger>, restore: &Replacing<'_>) -> Res
     let pipeline = open_pipeline(replaced, barrier)?;
     let restored = &*pipeline.kernel;
     carry::settings(replaced, restored)?;
+    let set_backs = SetBacks::load(&*ledger.view())?;
     carry::time(replaced, restored, restore.backup.stamped_ms, restore.now_ms)?;
 
     let Replacing { node, file, branch, fork, .. } = *restore;
     let backup =
         ReadPoint { revision: restore.backup.revision, leader_ms: restore.backup.stamped_ms };
     let differs = restore.differs.clone();
-    let source = Source { kernel: replaced, node, file, branch, fork, backup, differs };
+    let source = Source { kernel: replaced, node, file, branch, fork, backup, set_backs, differs };
     let choose = || match options.repeat_removals {
         true => block_on(Box::pin(order_all(restored, &options.except))).map(drop),
         false => Ok(()),

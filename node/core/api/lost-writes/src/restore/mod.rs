@@ -12,6 +12,7 @@ use std::sync::Arc;
 
 use conclave_barrier::ledger::ReadPoint;
 use conclave_kernel::errors::{from_barrier, from_ledger};
+use conclave_kernel::internal::clock::SetBacks;
 use conclave_kernel::pipeline::Pipeline;
 use conclave_kernel::transaction::update;
 use conclave_kernel::{Error, Kernel};
@@ -23,7 +24,7 @@ use crate::area::Area;
 use crate::findings::{StoredFinding, Summary, count_running};
 use crate::layout::{Branch, Position, Purpose, Replaced, cluster};
 use crate::report::Report;
-use crate::returned::upload_rows;
+use crate::returned::{set_back_ms, upload_rows};
 use crate::side::Sides;
 use crate::upload::{Upload, receive};
 use crate::{comparison, job, offers, routes};
@@ -45,6 +46,8 @@ pub struct Source<'a> {
     pub fork: ReadPoint,
     /// The backup's last revision and its time.
     pub backup: ReadPoint,
+    /// The set-backs that the backup had when it was taken.
+    pub set_backs: SetBacks,
     /// Accepts at least the rows whose ciphertext is not the backup's.
     pub differs: RowFilter,
 }
@@ -77,7 +80,8 @@ pub fn take_over(
         (fork.revision, fork.fork_ms, fork.old_ms) = (point.revision, point.leader_ms, old_ms);
         let (file, purpose) = (source.file.into(), purpose as i32);
         let replaced = Some(Replaced { file, is_released: false, purpose });
-        let state = Branch { epoch, fork, position, replaced, ..Branch::default() };
+        let set_back_ms = set_back_ms(old, &source.set_backs, fork.fork_ms);
+        let state = Branch { epoch, fork, position, replaced, set_back_ms, ..Branch::default() };
         let first = Upload { branch, state, ..Upload::default() };
         let deliver = &mut |message: Vec<u8>| block_on(receive(kernel, node_id, &message));
         let wait = upload_rows(&sides(fork.revision)?, &kernel.engines, true, first, deliver)?;

@@ -193,7 +193,7 @@ fn a_closed_pipe_is_an_error_only_if_it_loses_shares() {
             "vault namespace create -key-shares=1 -key-threshold=1 team\nthe namespace's key shares\n[1]",
         ),
         "vault operator rekey -init -n=1 -t=1 | sed -n 's/^Nonce *//p' > nonce".to_owned(),
-        unread("vault operator rekey -nonce=$(cat nonce) $UNSEAL_KEY\ndo not stop any node\n[1]"),
+        unread("vault operator rekey -nonce=$(cat nonce) $UNSEAL_KEY\n-nonce to fetch them\n[1]"),
     ] {
         assert_eq!(dev.fault(&step), None);
     }

@@ -1,6 +1,7 @@
 //! Compares a lost value with the fork and the current object, and merges it by field.
 
 use conclave_kernel::endpoint::Context;
+use conclave_kernel::transaction::aside;
 use conclave_kernel::{Error, Operation};
 use conclave_lost_writes::internal::has_mergeable_settings;
 use conclave_mount::internal::three_way::{self, Difference};
@@ -106,6 +107,25 @@ impl Versions {
             None
         }
     }
+}
+
+/// Names the credentials, which no read shows, that a restore of the value would install.
+pub(super) fn credentials(
+    cx: &mut Context<'_>,
+    stored: &Stored,
+    versions: &Versions,
+) -> Result<Vec<String>, Error> {
+    let Stored { found, value } = stored;
+    let (Some(owner), Some(record), None) =
+        (&found.owner, value.record.clone(), versions.refusal(cx, stored))
+    else {
+        return Ok(Vec::new());
+    };
+    let trial = aside(&cx.kernel.barrier, cx.tx);
+    let own = std::mem::replace(cx.tx, trial);
+    let taken = settings::pass(cx, &owner.mount, &format!("merge/{}", value.row), record);
+    *cx.tx = own;
+    Ok(taken?.into_iter().flatten().map(|it| it.object).collect())
 }
 
 /// What a merge has done.

@@ -94,10 +94,12 @@ async fn restore_in_transaction(
         restored.conflicts = three_way::names(&versions.differences(), true);
         (merged.warnings, Some(merged.written))
     } else {
+        let credentials = merge::credentials(cx, &stored, &versions)?;
         let (before, mut warnings) = Box::pin(replace(cx, &scope, &stored, to, dry_run)).await?;
         restored.replaced = before == Before::Replaced;
         restored.undeleted = before == Before::Missing && value.was_present && *to == found.path;
         (restored.changed, restored.conflicts) = versions.overwritten();
+        restored.changed.extend(credentials.into_iter().filter(|_| restored.replaced));
         // This follows the authorization, so that it reveals nothing. An error discards the writes.
         warnings.extend(check_consent(cx.tx, body, &restored)?);
         (warnings, None)

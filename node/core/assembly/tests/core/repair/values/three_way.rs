@@ -130,7 +130,7 @@ fn a_new_password_returns_without_the_policy_that_was_taken_away() {
         let plan = post(&west, &route("restore", USER), json!({flag: true, "dry_run": true}));
         json!([plan["changed"], plan["conflicts"]])
     };
-    assert_eq!(plan("overwrite"), json!([["token_policies"], ["token_policies"]]));
+    assert_eq!(plan("overwrite"), json!([["token_policies", "password"], ["token_policies"]]));
     assert_eq!(plan("merge"), json!([["password"], []]));
     assert!(!logs_in(&west, "second") && paths(&west) == [USER]);
     follow(&west, USER);

@@ -3,7 +3,8 @@
 //! A restore, quorum recovery or forced promotion may discard a rotation that the external system
 //! keeps. A credential is therefore *confirmed* only in the epoch in which it was set, or in which a
 //! login with it succeeded. The row `confirmed/ROW` holds that epoch. A missing row stands for the
-//! first one, so most clusters store nothing.
+//! first one, so most clusters store nothing. A restore that carries every rotation over ends no
+//! confirmation.
 
 use conclave_mount::lost_value::argument;
 use conclave_mount::{Context, EngineError};
@@ -52,8 +53,9 @@ pub fn warning(
     remedy: &str,
 ) -> Result<Option<String>, EngineError> {
     let is_confirmed = match cx.load::<Epoch>(&row_of(row))? {
-        Some(epoch) => epoch == Epoch::current(cx)?,
-        None => cx.storage().epoch() <= 1 || !is_supported(cx),
+        Some(epoch) if epoch == Epoch::default() => false,
+        Some(epoch) => epoch == Epoch::current(cx)? || !cx.has_lost_history()?,
+        None => !cx.has_lost_history()? || !is_supported(cx),
     };
     Ok((!is_confirmed).then(|| {
         let path = argument(remedy).replacen("{mount}", &cx.request.mount.path, 1);

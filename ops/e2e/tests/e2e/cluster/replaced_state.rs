@@ -86,6 +86,8 @@ fn repeated_restores_of_a_paused_cluster_keep_the_working_passwords() {
     let api = nodes.api(1);
     mount_database(&api, &postgres, "24h");
     let restore = format!("operator snapshot restore {}", save(&nodes));
+    cli(&nodes, &restore);
+    assert_eq!(api.get("database/static-creds/service")["warnings"], Value::Null);
     api.post("database/rotate-root/main", json!({}));
     api.post("database/rotate-role/service", json!({}));
     let both_work = || {

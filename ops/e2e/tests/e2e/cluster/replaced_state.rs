@@ -124,6 +124,7 @@ fn the_kept_file_undoes_a_restore_until_the_report_is_acknowledged() {
 
     let mut files = vec![restore(&first), first];
     assert_eq!(api.get("kv/later")["data"]["a"], 1);
+    assert!(!cli(&nodes, REPORT).contains("kv/later"));
     files.extend([restore(&backup), restore(&backup)]);
     let kept = || Vec::from_iter(files.iter().map(|it| Path::new(it).exists()));
     assert_eq!(kept(), [false, true, true, true], "the oldest and the two newest stay");

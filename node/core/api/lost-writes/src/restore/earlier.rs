@@ -18,11 +18,17 @@ use crate::phase::first_name;
 use crate::routes::report_rows;
 use crate::side::{Side, Sides};
 
-/// Copies the unacknowledged part of the replaced state's report to the scratch cluster.
-pub(super) fn carry_report(sides: &Sides, restored: &Kernel) -> Result<(), Error> {
+/// Copies the unacknowledged part of the replaced state's report to the scratch cluster. If the
+/// backup, which ends at `backup_revision`, is a state that an earlier restore replaced, the findings
+/// and offers of that restore are void.
+pub(super) fn carry_report(
+    sides: &Sides,
+    restored: &Kernel,
+    backup_revision: u64,
+) -> Result<(), Error> {
     let (root, mut copier) = (NamespaceId::ROOT, Copier::new(sides, restored));
     let old = || sides.begin(Side::Old, root);
-    let summary = Summary::load(&mut old()?)?;
+    let (summary, mut undone_epoch) = (Summary::load(&mut old()?)?, None);
     for name in Branch::names(&mut old()?)? {
         let Some(branch) = Branch::load(&mut old()?, &name)? else { continue };
         // The repair of a promotion's rows cannot continue, so an unfinished one stays incomplete.
@@ -30,6 +36,10 @@ pub(super) fn carry_report(sides: &Sides, restored: &Kernel) -> Result<(), Error
             continue;
         }
         copier.add(root, &mut old()?, &Branch::row(&name))?;
+        if branch.replaced.is_some() && branch.position.index == backup_revision {
+            undone_epoch = Some(branch.epoch);
+            continue;
+        }
         if branch.is_released() || !Branch::is_active(&mut old()?, &name)? {
             continue;
         }
@@ -55,7 +65,10 @@ pub(super) fn carry_report(sides: &Sides, restored: &Kernel) -> Result<(), Error
         }
         for rank in &RANKS[..OPEN_RANKS] {
             sides.walk(Side::Old, root, &summary.path(&[rank]), &mut |tx, row| {
-                let Some(finding) = rows::read::<StoredFinding>(tx, row)? else { return Ok(()) };
+                let finding = rows::read::<StoredFinding>(tx, row)?;
+                let Some(finding) = finding.filter(|it| Some(it.epoch) != undone_epoch) else {
+                    return Ok(());
+                };
                 block_on(update(&restored.barrier, |tx, _| finding.store(tx)))
             })?;
         }

@@ -72,7 +72,7 @@ pub fn take_over(
     let sides = |shared| {
         Sides::new(old, current.clone(), shared).map(|it| it.of_restore(source.differs.clone()))
     };
-    earlier::carry_report(&sides(shared)?, kernel)?;
+    earlier::carry_report(&sides(shared)?, kernel, source.backup.revision)?;
 
     let (name, node_id) = source.node;
     let upload = |branch: String, purpose: Purpose, point: ReadPoint| {

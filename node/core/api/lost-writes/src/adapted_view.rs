@@ -6,8 +6,9 @@ use bytes::Bytes;
 use conclave_barrier::ledger::{Child, Key, LedgerError, LedgerView, ReadPoint, Row};
 use conclave_kernel::internal::lineage::Lineage;
 
-/// Selects rows by their encrypted paths.
-pub type RowFilter = Arc<dyn Fn(&Key) -> bool + Send + Sync>;
+/// Selects rows by their encrypted paths. It gets a directory, whether its rows are flat, and a page
+/// of its children, from which it removes the other rows.
+pub type RowFilter = Arc<dyn Fn(&[Bytes], bool, &mut Vec<Child>) + Send + Sync>;
 
 pub(crate) struct AdaptedView {
     view: Arc<dyn LedgerView>,
@@ -40,14 +41,9 @@ impl AdaptedView {
         after: Option<Child>,
         limit: usize,
     ) -> Result<Vec<Child>, LedgerError> {
-        let is_listed = |child: &Child| {
-            let segments = || directory.iter().chain([&child.name]).cloned().collect();
-            child.directory
-                || self.listed.as_ref().is_none_or(|it| it(&Key { segments: segments(), flat }))
-        };
         let (mut found, mut after) = (Vec::new(), after);
         while found.len() < limit {
-            let page = if flat {
+            let mut page = if flat {
                 let after = after.as_ref().map(|it| &it.name);
                 let names = self.view.flat_names(directory, after, limit)?.into_iter();
                 names.map(|name| Child { name, directory: false }).collect()
@@ -55,7 +51,10 @@ impl AdaptedView {
                 self.view.children(directory, after.as_ref(), limit)?
             };
             after = page.last().filter(|_| page.len() == limit).cloned();
-            found.extend(page.into_iter().filter(is_listed));
+            if let Some(filter) = &self.listed {
+                filter(directory, flat, &mut page);
+            }
+            found.append(&mut page);
             if after.is_none() {
                 break;
             }

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use conclave_barrier::ledger::{Key, Ledger as _};
+use bytes::Bytes;
+use conclave_barrier::ledger::{Child, Key, Ledger as _};
 use conclave_kernel::Error;
 use conclave_kernel::internal::Ancestry;
 use conclave_kernel::internal::clock;
@@ -72,9 +73,16 @@ impl Bench {
         let fork = Lineage::load(&*own)?.fork(origin, true, own.epoch(), promotion);
         let pause = Pause::load(&*own)?.restored(self.kernel().wall_ms());
         let branch = &format!("{}-{}", own.epoch() + 1, own.revision());
-        let differs = Arc::new(move |key: &Key| {
-            let [own, theirs] = [&own, &theirs].map(|it| it.get(key).unwrap().map(|row| row.value));
-            own != theirs
+        let differs = Arc::new(move |directory: &[Bytes], flat: bool, page: &mut Vec<Child>| {
+            page.retain(|child| {
+                let key = Key {
+                    segments: directory.iter().chain([&child.name]).cloned().collect(),
+                    flat,
+                };
+                let [own, theirs] =
+                    [&own, &theirs].map(|it| it.get(&key).unwrap().map(|row| row.value));
+                child.directory || own != theirs
+            });
         });
         let (now_ms, node, file) = (self.now_ms(), ("local", 1), "replaced.snap");
         let restore =

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
 use conclave_barrier::ledger::{
-    Batch, BoxFuture, Committed, Key, Ledger, LedgerError, LedgerView, ReadPoint, Write,
+    Batch, BoxFuture, Child, Committed, Key, Ledger, LedgerError, LedgerView, ReadPoint, Write,
 };
 use conclave_core::Error;
 use conclave_lost_writes::internal::RowFilter;
@@ -50,8 +50,11 @@ impl BackupCopy {
         import.finish()?;
         // Without the list, the merge compares every row.
         let keys = differences.and_then(Differences::finish);
-        let differs = move |key: &Key| {
-            keys.as_ref().is_none_or(|keys| keys.contains(&row_record_key(&key.segments, key.flat)))
+        let differs = move |directory: &[Bytes], flat: bool, page: &mut Vec<Child>| {
+            let Some(keys) = &keys else { return };
+            // A record's key ends with its name, so the directory is hashed only once.
+            let prefix = row_record_key(&[directory, &[Bytes::new()]].concat(), flat);
+            page.retain(|it| it.directory || keys.contains(&[&prefix[..], &it.name].concat()[..]));
         };
         Ok((
             Arc::new(Self { state, now_ms, applying: Mutex::new(()), _dir: dir }),

@@ -20,6 +20,7 @@ pub mod leaks;
 pub mod lost_writes;
 pub mod notifications;
 pub mod people;
+pub mod problems;
 pub mod projects;
 pub mod restore;
 pub mod safeguards;

@@ -16,3 +16,12 @@ pub const DURATION: &str = "seconds or a duration such as 1h30m";
 pub const INTEGER_LIST: &str = "a list of whole numbers";
 pub const STRING_LIST: &str = "a list of strings";
 pub const PAIRS: &str = "an object of strings";
+
+/// Quotes a value for a POSIX shell, unless it has only characters that no shell interprets.
+pub fn shell_argument(value: &str) -> String {
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_./:@+,".contains(&byte);
+    if !value.is_empty() && value.bytes().all(is_plain) {
+        return value.to_owned();
+    }
+    format!("'{}'", value.replace('\'', r"'\''"))
+}

@@ -1,0 +1,79 @@
+//! The registry: every kind of problem, with its ID, its severity and its effect on users.
+
+use serde::{Deserialize, Serialize};
+
+/// How urgent a problem is. The worst sorts first.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Severity {
+    /// Users are affected now, or one more failure loses data.
+    Critical,
+    /// Users will be affected unless someone acts.
+    Warning,
+    /// Nothing fails, but the cluster is not ready for real secrets.
+    Setup,
+    /// A severity of a newer server.
+    #[default]
+    #[serde(other)]
+    Unknown,
+}
+
+macro_rules! kinds {
+    ($($name:ident $id:literal $severity:ident $effect:literal;)*) => {
+        /// A kind of problem. Each has a section in `docs/operate/problems.md`.
+        #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+        pub enum Kind {
+            $(#[doc = $effect] $name,)*
+        }
+
+        impl Kind {
+            /// Every kind.
+            pub const ALL: &[Self] = &[$(Self::$name,)*];
+
+            /// The name in the API, in metrics and in the manual. It never changes.
+            pub fn id(self) -> &'static str {
+                match self {
+                    $(Self::$name => $id,)*
+                }
+            }
+
+            /// How urgent it is.
+            pub fn severity(self) -> Severity {
+                match self {
+                    $(Self::$name => Severity::$severity,)*
+                }
+            }
+
+            /// What users notice, or what they risk.
+            pub fn effect(self) -> &'static str {
+                match self {
+                    $(Self::$name => $effect,)*
+                }
+            }
+        }
+    };
+}
+
+kinds! {
+    // A node and its links.
+    NodeSealed "node_sealed" Critical "The node serves no requests.";
+
+    // The members' settings.
+
+    // Certificates of the nodes.
+
+    // Backups and keys.
+
+    // The audit log and disk space.
+
+    // Secrets, leases and other stored objects.
+
+    // Readiness of the installation.
+}
+
+impl Kind {
+    /// The kind with this ID.
+    pub fn from_id(id: &str) -> Option<Self> {
+        Self::ALL.iter().copied().find(|kind| kind.id() == id)
+    }
+}

@@ -17,6 +17,8 @@ pub struct Schedule {
     pub interval: Duration,
     /// How many backups are kept; at least 1.
     pub retain: usize,
+    /// Whether backups within `retain` are deleted to make room. `None` follows `safeguards`.
+    pub thin_out: Option<bool>,
     /// Where the backups are stored.
     pub destination: Destination,
 }
@@ -155,12 +157,13 @@ fn read_schedule(
     read_destination: ReadDestination,
 ) -> Result<Schedule, ConfigError> {
     let interval = section.duration("interval")?;
-    Ok(Schedule {
-        name,
-        interval: interval.ok_or_else(|| section.missing("interval", "a duration like \"1h\""))?,
-        retain: section.integer("retain", 1..=RETAIN_MAX)?.unwrap_or(RETAIN_DEFAULT) as usize,
-        destination: read_destination(section)?,
-    })
+    let interval = interval.ok_or_else(|| section.missing("interval", "a duration like \"1h\""))?;
+    let retain = section.integer("retain", 1..=RETAIN_MAX)?.unwrap_or(RETAIN_DEFAULT) as usize;
+    let (thin_out, destination) = (section.boolean("thin_out")?, read_destination(section)?);
+    if thin_out == Some(true) && !matches!(destination, Destination::Directory(_)) {
+        return Err(section.unsupported("thin_out", "it needs the storage type \"local\""));
+    }
+    Ok(Schedule { name, interval, retain, thin_out, destination })
 }
 
 fn read_directory(section: &mut Section) -> Result<Destination, ConfigError> {

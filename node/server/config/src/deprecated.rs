@@ -74,6 +74,7 @@ pub struct BackupSchedule {
     pub interval: Duration,
     pub retain: usize,
     pub destination: BackupDestination,
+    thin_out: Option<bool>,
 }
 
 #[deprecated = "use `Destination`"]
@@ -120,8 +121,8 @@ fn split(config: NodeConfig) -> (Config, Extensions) {
                 continue;
             }
         };
-        let Schedule { name, interval, retain, .. } = schedule;
-        backups.push(BackupSchedule { name, interval, retain, destination });
+        let Schedule { name, interval, retain, thin_out, .. } = schedule;
+        backups.push(BackupSchedule { name, interval, retain, destination, thin_out });
     }
     let NodeConfig { labels, local_reads, plugins, memory_budget, auto_tls, emulate_vault, .. } =
         config;
@@ -169,12 +170,12 @@ fn split(config: NodeConfig) -> (Config, Extensions) {
 
 impl From<(Config, Extensions)> for NodeConfig {
     fn from((config, extensions): (Config, Extensions)) -> Self {
-        let convert = |BackupSchedule { name, interval, retain, destination }| {
+        let convert = |BackupSchedule { name, interval, retain, destination, thin_out }| {
             let destination = match destination {
                 BackupDestination::Directory(path) => Destination::Directory(path),
                 BackupDestination::S3(location) => Destination::S3(location),
             };
-            Schedule { name, interval, retain, destination }
+            Schedule { name, interval, retain, destination, thin_out }
         };
         Self {
             backups: config.backups.into_iter().map(convert).chain(extensions.backups).collect(),
@@ -223,7 +224,7 @@ mod tests {
             listener "tcp" {}
             storage "raft" { path = "data" node_id = "n" region = "eu" }
             memory_budget = 100000000
-            backup "a" { interval = "1h" storage_type = "local" path_prefix = "backups" }
+            backup "a" { interval = "1h" storage_type = "local" path_prefix = "b" thin_out = true }
             backup "b" { interval = "2h" storage_type = "aws-s3" aws_s3_bucket = "one" }
             backup "c" { interval = "3h" storage_type = "google-gcs" google_gcs_bucket = "two" }
         "#;

@@ -8,3 +8,4 @@ pub use crate::restore::{BACKUP_STATUS_PREFIX, Merged, Replacing, describe_conte
 pub use crate::rollback::without_key_names;
 
 pub use conclave_kernel::internal::audit_anchors::SavedAnchors;
+pub use conclave_problems::internal as problems;

@@ -23,6 +23,7 @@ mod promotion;
 
 // Services that observe the others.
 mod housekeeping;
+mod problems;
 mod scaling;
 mod status;
 

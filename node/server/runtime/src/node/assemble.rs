@@ -31,6 +31,7 @@ use crate::metrics::Metrics;
 use crate::peer::{TonicTransport, read_join_secret};
 use crate::peer_unseal::PeerUnsealer;
 use crate::plugins::Plugins;
+use crate::problems::{ProblemReporter, Services};
 use crate::promotion::{Promoter, Rejoiner};
 use crate::readiness::ReadinessReporter;
 use crate::replica::Replica;
@@ -103,6 +104,7 @@ impl Node {
                 StatusReporter::new(&base, &topology, &health, &unsealer, &joiner, &migrator);
             let housekeeper =
                 Housekeeper::new(&base, &metrics, &replica, &unsealer, &readiness, &status);
+            let problems = ProblemReporter::new(Services { base: base.clone() });
             Self {
                 tickets: Tickets::new(&base, &topology, &auditor),
                 history: HistoryWriter::new(&base, &transport),
@@ -122,6 +124,7 @@ impl Node {
                 housekeeper,
                 scaler,
                 status,
+                problems,
                 initializer,
                 joiner,
                 unsealer,

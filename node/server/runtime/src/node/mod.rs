@@ -34,6 +34,7 @@
 //! |---|---|---|
 //! | `promotion` | Forced promotion; the return of the nodes that missed it | Submitted shares; the last survey |
 //! | `housekeeping` | Automatic phase changes; lease expiry | When the store was last reopened |
+//! | `problems` | Runs this node's checks; collects the members' findings | When each problem was first seen |
 //! | `scaling` | Follows the size of Kubernetes StatefulSets | Whether this node has left |
 //! | `status` | `sys/seal-status`, `sys/health` | When this node became leader |
 //! | `init` | Creates a cluster | |
@@ -104,6 +105,7 @@ use crate::membership::Membership;
 use crate::metrics::Metrics;
 use crate::peer_unseal::PeerUnsealer;
 use crate::plugins::{Console, Plugins};
+use crate::problems::ProblemReporter;
 use crate::promotion::{Promoter, Rejoiner};
 use crate::replica::Replica;
 use crate::scaling::Scaler;
@@ -129,6 +131,7 @@ pub struct Node {
     /// Only in a Kubernetes StatefulSet.
     scaler: Option<Arc<Scaler>>,
     status: Arc<StatusReporter>,
+    problems: Arc<ProblemReporter>,
     initializer: Arc<Initializer>,
     joiner: Arc<Joiner>,
     unsealer: Arc<Unsealer>,
@@ -213,6 +216,7 @@ impl Node {
         self.promoter.spawn();
         self.rejoiner.spawn();
         self.health.spawn();
+        self.problems.spawn();
         self.certificates.spawn();
         self.history.spawn();
         self.tickets.spawn();

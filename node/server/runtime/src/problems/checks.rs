@@ -1,0 +1,28 @@
+//! The checks that each node runs on itself.
+
+use std::sync::Arc;
+
+use conclave_routes::problems::Finding;
+
+use super::phase;
+use crate::base::Base;
+
+/// The services that checks read. Add the one that a new check needs.
+pub(crate) struct Services {
+    pub(crate) base: Arc<Base>,
+}
+
+/// A check runs every few seconds and for each request of the list, in every phase, so it must not
+/// block. Its findings are sent to other members, also by a sealed node: **they must not name a
+/// tenant's object**. Those belong to the checks of the stored state, in `conclave-problems`.
+type Check = fn(&Services) -> Vec<Finding>;
+
+pub(super) const CHECKS: &[Check] = &[
+    // A node and its links.
+    phase::check,
+    // The members' settings.
+    // Certificates of the nodes.
+    // Backups and keys.
+    // The audit log and disk space.
+    // Readiness of the installation.
+];

@@ -283,6 +283,7 @@ fn read_file(options: &mut Options, base: &Path) -> Result<Target, DeviceConfigE
     Rotation::of(&options.0)?;
     options.take(rotation::BYTES);
     options.take(rotation::FILES_MAX);
+    options.take(rotation::AGE_MIN);
     let mode = match options.take("mode") {
         None => 0o600,
         Some(text) => u32::from_str_radix(&text, 8)

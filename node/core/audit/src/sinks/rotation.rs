@@ -26,8 +26,16 @@ impl Rotation {
             let number = text.parse::<u64>().ok().filter(|number| *number >= least).map(Some);
             number.ok_or_else(|| invalid(key, format!("set it to a number of at least {least}")))
         };
+        let age_min = options.get(AGE_MIN).map(|text| {
+            let age = conclave_duration::parse(text).filter(|age| age.as_secs() > 0);
+            age.ok_or_else(|| invalid(AGE_MIN, "set it to a duration of at least 1s".into()))
+        });
+        let age_min = age_min.transpose()?;
         match (number(BYTES, 4096)?, number(FILES_MAX, 1)?) {
             (None, Some(_)) => Err(invalid(FILES_MAX, format!("also set `{BYTES}`"))),
+            (_, None) if age_min.is_some() => {
+                Err(invalid(AGE_MIN, format!("also set `{FILES_MAX}`")))
+            }
             (bytes, files_max) => Ok(bytes.map(|bytes| Self { bytes, files_max })),
         }
     }
@@ -67,3 +75,4 @@ fn numbered(log: &Path, number: u64) -> PathBuf {
 
 pub(super) const BYTES: &str = "rotate_bytes";
 pub(super) const FILES_MAX: &str = "rotate_max_files";
+pub(super) const AGE_MIN: &str = "rotate_min_age";

@@ -101,7 +101,8 @@ impl Failure {
         }
     }
 
-    fn hint(&self) -> Option<String> {
+    /// The next step after a common mistake.
+    pub(crate) fn hint(&self) -> Option<String> {
         match self {
             Self::Api(api) => api.hint.clone(),
             Self::NoValue(path) => hint::for_kv_path(path),

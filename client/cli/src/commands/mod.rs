@@ -8,6 +8,7 @@ pub(crate) mod completion;
 mod confirmation;
 mod debug;
 mod delete;
+mod doctor;
 mod injector;
 mod kv;
 mod lease;
@@ -238,6 +239,18 @@ pub(crate) enum Command {
     /// Show a node's seal and HA status; exits with 0 if unsealed, 1 on error, 2 if sealed
     #[command(after_help = "Example:\n  conclave status -address=https://node-1:8200")]
     Status(status::Status),
+    /// List the cluster's problems with their remedies, worst first
+    #[command(after_help = "Examples:
+  conclave doctor
+  conclave doctor dismiss root_token -ttl=7d -reason=\"until single sign-on works\"
+
+Exit codes:
+  0  No problem
+  1  A local error, such as an invalid flag
+  2  A check could not run, and none found a critical problem
+  3  Only warnings or setup tasks
+  4  A critical problem")]
+    Doctor(doctor::Doctor),
     /// Stream a node's log
     #[command(after_help = "Example:\n  conclave monitor -log-level=debug")]
     Monitor(monitor::Monitor),
@@ -329,6 +342,7 @@ pub(crate) async fn run(command: Command, context: &Context) -> Result<Output, F
         Command::Migrate(migrate) => Box::pin(migrate.run(context)).await,
         Command::Ssh(ssh) => ssh.run(context).await,
         Command::Status(status) => status.run(context).await,
+        Command::Doctor(doctor) => Box::pin(doctor.run(context)).await,
         Command::Monitor(monitor) => monitor.run(context).await,
         Command::Debug(debug) => debug.run(context).await,
         Command::Agent(agent) => agent.run(context).await,

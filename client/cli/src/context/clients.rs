@@ -30,6 +30,20 @@ impl Context {
         self.http_client_of(self.reachable_config(None).await?.addresses, self.seen_epoch()).await
     }
 
+    /// A client without a token for each configured node. None retries, so a node that is down
+    /// causes no delay.
+    pub(crate) async fn probes(&self) -> Result<Vec<(String, Client)>, Failure> {
+        let (mut config, mut probes) = (self.reachable_config(None).await?, Vec::new());
+        config.namespace.clear();
+        config.retry.attempts_max = 1;
+        for address in std::mem::take(&mut config.addresses) {
+            let config = Config { addresses: vec![address.clone()], ..config.clone() };
+            let options = self.options()?.with_http1_only().with_seen_epoch(SeenEpoch::default());
+            probes.push((address, Client::connect_with(config, options).await?));
+        }
+        Ok(probes)
+    }
+
     async fn http_client_of(
         &self,
         addresses: Vec<String>,

@@ -109,8 +109,12 @@ impl Context {
 
     /// Whether prompts are enabled and requests are really sent.
     pub(crate) fn may_confirm(&self) -> bool {
-        let Global { non_interactive, output_curl_string, output_policy, .. } = self.global;
-        !(non_interactive || output_curl_string || output_policy)
+        !self.global.non_interactive && self.sends_requests()
+    }
+
+    /// Whether requests are sent, and not only printed.
+    pub(crate) fn sends_requests(&self) -> bool {
+        !(self.global.output_curl_string || self.global.output_policy)
     }
 
     /// Prompts for a secret that the command line lacks.

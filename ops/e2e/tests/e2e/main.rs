@@ -16,6 +16,7 @@ mod console;
 mod deploy;
 mod developer;
 mod differential;
+mod doctor;
 mod github;
 mod integrations;
 mod ldap;

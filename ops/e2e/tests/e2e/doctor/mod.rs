@@ -1,0 +1,11 @@
+//! `conclave doctor`, and the problems that it lists.
+//!
+//! Each subject has a file with a table of [`Case`]s, which [`check`] runs on one shared cluster.
+
+mod program;
+mod table;
+
+mod command;
+
+pub(crate) use program::{Doctor, Problem};
+pub(crate) use table::{Case, Fixture, check, run_remedy};

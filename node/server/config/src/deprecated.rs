@@ -60,6 +60,7 @@ pub struct Extensions {
     auto_tls: Option<crate::AutoTls>,
     emulate_vault: bool,
     telemetry: crate::Telemetry,
+    init_rules: crate::InitRules,
     hand_over_timeout: Option<Duration>,
     /// The schedules whose destination [`BackupDestination`] cannot express.
     backups: Vec<Schedule>,
@@ -163,6 +164,7 @@ fn split(config: NodeConfig) -> (Config, Extensions) {
             emulate_vault,
             hand_over_timeout: config.hand_over_timeout,
             telemetry: config.telemetry,
+            init_rules: config.init_rules,
             backups: others,
         },
     )
@@ -187,6 +189,7 @@ impl From<(Config, Extensions)> for NodeConfig {
             hand_over_timeout: extensions.hand_over_timeout,
             emulate_vault: extensions.emulate_vault,
             telemetry: extensions.telemetry,
+            init_rules: extensions.init_rules,
             listeners: config.listeners,
             cluster_address: config.cluster_address,
             more_cluster_addresses: config.more_cluster_addresses,

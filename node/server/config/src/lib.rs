@@ -14,6 +14,7 @@ mod backup;
 mod deprecated;
 mod error;
 mod headers;
+mod init_rules;
 mod initialize;
 mod key_service;
 mod labels;
@@ -56,6 +57,7 @@ pub use conclave_tls::{AutoTls, TlsFiles, TlsPolicy, TlsVersion};
 #[doc(hidden)]
 pub use deprecated::*;
 pub use error::ConfigError;
+pub use init_rules::InitRules;
 pub use initialize::InitialRequest;
 pub use listener::{Listener, ProxyProtocol, UnixSocket};
 pub use local_reads::LocalReads;
@@ -110,6 +112,8 @@ pub struct NodeConfig {
     pub backups: Vec<Schedule>,
     /// The requests that set up a new cluster; empty if an operator initializes it.
     pub initialize: Vec<InitialRequest>,
+    /// Who may initialize this node, and when.
+    pub init_rules: InitRules,
     /// The URL under which clients reach this node.
     pub api_addr: ApiAddr,
     /// The address that this node advertises to peers.
@@ -199,6 +203,7 @@ impl NodeConfig {
             audit: audit::read(&mut root, &mut warnings)?,
             backups,
             initialize,
+            init_rules: init_rules::read(&mut root)?,
             raft: timing::read(&mut root, multiplier, &mut warnings)?,
             join_secret_file: root.path("join_secret_file")?,
             cluster_name: root.string("cluster_name")?.unwrap_or_else(|| "conclave".to_owned()),

@@ -35,6 +35,10 @@ pub(crate) struct Dispatcher {
     upload_limits: UploadLimits,
 }
 
+/// Proves that a caller has passed [`Dispatcher::check_init_token`].
+#[derive(Clone, Copy)]
+pub(crate) struct MayInit(());
+
 impl Dispatcher {
     pub(crate) fn new(
         service: Arc<dyn Service>,
@@ -104,14 +108,31 @@ impl Dispatcher {
         }
     }
 
-    /// Initializes the cluster.
+    /// Checks that the caller may initialize this node, or join it to a cluster.
+    pub(crate) fn check_init_token(&self, headers: &http::HeaderMap) -> Result<MayInit, ApiError> {
+        // A node without an init token ignores these headers, even if they are malformed.
+        let token = crate::head::token(headers).ok().flatten();
+        self.service.check_init_token(token.as_ref())?;
+        Ok(MayInit(()))
+    }
+
+    /// Initializes the cluster. `replaces` confirms that an earlier one is lost.
     pub(crate) async fn init(
         &self,
+        _: MayInit,
         request: InitRequest,
+        replaces: bool,
         permit: Arc<Permit>,
     ) -> Result<InitResponse, ApiError> {
-        self.detached(permit, move |service| Box::pin(async move { service.init(request).await }))
-            .await
+        let created = self.detached(permit, move |service| {
+            Box::pin(async move {
+                match replaces {
+                    true => service.init_replacement(request).await,
+                    false => service.init(request).await,
+                }
+            })
+        });
+        created.await
     }
 
     /// Submits a key share, and returns the redacted status. `reset` overrides `migrate`.
@@ -137,6 +158,7 @@ impl Dispatcher {
     /// Joins this node to a cluster.
     pub(crate) async fn join(
         &self,
+        _: MayInit,
         request: JoinRequest,
         permit: Arc<Permit>,
     ) -> Result<(), ApiError> {

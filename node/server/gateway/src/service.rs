@@ -307,6 +307,18 @@ pub trait Service: Send + Sync + 'static {
     /// Initializes a cluster with this node as its first member.
     fn init(&self, request: InitRequest) -> BoxFuture<'_, Result<InitResponse, Error>>;
 
+    /// [`init`](Self::init) for a caller that knows that it replaces a lost cluster.
+    #[doc(hidden)]
+    fn init_replacement(&self, request: InitRequest) -> BoxFuture<'_, Result<InitResponse, Error>> {
+        self.init(request)
+    }
+
+    /// Checks that a caller with this token may initialize the node, or join it to a cluster.
+    #[doc(hidden)]
+    fn check_init_token(&self, _token: Option<&Token>) -> Result<(), Error> {
+        Ok(())
+    }
+
     /// Submits an unseal key share. With `reset`, discards the submitted shares instead.
     fn unseal(
         &self,

@@ -76,6 +76,7 @@ mod stored_state;
 // The process: engines, audit devices and memory.
 pub mod audit;
 mod engines;
+mod kubernetes;
 mod memory_budget;
 mod plugins;
 mod process_check;

@@ -13,6 +13,7 @@ use conclave_topology::{Cause, HealthReport};
 
 use crate::base::Base;
 use crate::health::HealthCheck;
+use crate::init::Initializer;
 use crate::join::Joiner;
 use crate::phase::Phase;
 use crate::running::{Running, applied_seal_record};
@@ -28,6 +29,7 @@ pub(crate) struct StatusReporter {
     unsealer: Arc<Unsealer>,
     joiner: Arc<Joiner>,
     migrator: Arc<SealMigrator>,
+    initializer: Arc<Initializer>,
     /// While this node is the leader: the Raft term, and the Unix time in milliseconds at which its
     /// leadership was first observed.
     leadership: Mutex<Option<(u64, u64)>>,
@@ -45,6 +47,7 @@ impl StatusReporter {
         unsealer: &Arc<Unsealer>,
         joiner: &Arc<Joiner>,
         migrator: &Arc<SealMigrator>,
+        initializer: &Arc<Initializer>,
     ) -> Arc<Self> {
         Arc::new(Self {
             base: base.clone(),
@@ -53,6 +56,7 @@ impl StatusReporter {
             unsealer: unsealer.clone(),
             joiner: joiner.clone(),
             migrator: migrator.clone(),
+            initializer: initializer.clone(),
             leadership: Mutex::default(),
             won_term: AtomicU64::default(),
             stored_seal: OnceLock::new(),
@@ -75,7 +79,11 @@ impl StatusReporter {
     /// Other fields show that the node is sealed or uninitialized, so only a failing seal is named.
     fn reason(&self, health: &HealthReport) -> String {
         let messages = health.problems.iter().map(|problem| {
-            if problem.is(Cause::SEALED) || problem.is(Cause::UNINITIALIZED) {
+            if problem.is(Cause::UNINITIALIZED)
+                && let Some(refusal) = self.initializer.blocked_by.load_full()
+            {
+                String::clone(&refusal)
+            } else if problem.is(Cause::SEALED) || problem.is(Cause::UNINITIALIZED) {
                 let refusal = self.base.check_may_hold_keys().err();
                 refusal.map_or_else(|| self.unsealer.auto_unseal_failure(), |error| error.message)
             } else if problem.is(Cause::STARTING)

@@ -91,6 +91,12 @@ impl Setup {
         }
         OfflineNode::check_stopped(&config.storage.path)?;
         ensure!(
+            self.new_cluster || config.init_rules.cluster_id.is_none(),
+            "{} holds no cluster, but `cluster_id` names one. Nothing was changed.\n{}",
+            config.storage.path.display(),
+            lost_data_advice(&layout)
+        );
+        ensure!(
             self.new_cluster || !has_backups(&config),
             "{} holds no cluster, but this node has backups of one. Nothing was changed.\n{}{}",
             config.storage.path.display(),

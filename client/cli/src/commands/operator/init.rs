@@ -6,6 +6,7 @@ use clap::Args;
 use conclave_sdk::{InitResult, Operation};
 use serde_json::{Value, json};
 
+use super::init_token::InitToken;
 use super::pgp;
 use crate::{Context, Failure, Format, Output, Style, exit};
 
@@ -33,6 +34,11 @@ pub(crate) struct Init {
     /// File with a PGP public key that encrypts the root token
     #[arg(long, value_name = "FILE")]
     root_token_pgp_key: Option<String>,
+    #[command(flatten)]
+    init_token: InitToken,
+    /// Create an empty cluster on a node that has lost its data, to restore a backup into it
+    #[arg(long)]
+    new_cluster: bool,
     /// Accepted for compatibility; has no effect
     #[arg(long = "stored-shares", hide = true, allow_negative_numbers = true)]
     _stored_shares: Option<i32>,
@@ -53,14 +59,14 @@ impl Init {
             return result.map(|status| render_status(status.initialized, format, context.style));
         }
         context.refuse_wrapping()?;
-        let operator = context.client().await?.operator();
+        let operator = self.init_token.apply(context, context.client().await?)?.operator();
         let status = operator.status(Some(&address)).await?;
         let (shares, threshold) = self.split(&status.seal_type)?;
         let encrypts = !(self.pgp_keys.is_empty() && self.recovery_pgp_keys.is_empty())
             || self.root_token_pgp_key.is_some();
         let failed = |error| context.failure("initializing", Operation::Write, "sys/init", error);
-        let init = if encrypts {
-            self.init_encrypted(context, shares, threshold).await
+        let init = if encrypts || self.new_cluster {
+            self.init_over_http(context, shares, threshold).await
         } else {
             operator.init(&address, shares, threshold).await.map_err(failed)
         };
@@ -84,7 +90,8 @@ impl Init {
         Ok(shown.shown_once(KEYS_LOST))
     }
 
-    async fn init_encrypted(
+    /// Initializes with the options that the gRPC API lacks.
+    async fn init_over_http(
         &self,
         context: &Context,
         shares: u32,
@@ -93,11 +100,12 @@ impl Init {
         let body = json!({
             "secret_shares": shares,
             "secret_threshold": threshold,
+            "new_cluster": self.new_cluster,
             "pgp_keys": pgp::read_keys(&self.pgp_keys)?,
             "recovery_pgp_keys": pgp::read_keys(&self.recovery_pgp_keys)?,
             "root_token_pgp_key": self.root_token_pgp_key.as_deref().map(pgp::read_key).transpose()?,
         });
-        let logical = context.http_client().await?.logical();
+        let logical = self.init_token.apply(context, context.http_client().await?)?.logical();
         let init = logical.call(Operation::Write, "sys/init", Some(&body)).await?.value()?;
         let keys = ["keys", "recovery_keys"].into_iter().filter_map(|name| init[name].as_array());
         let keys = keys.flatten().filter_map(|key| Some(hex::decode(key.as_str()?).ok()?.into()));

@@ -6,6 +6,7 @@ mod ca;
 pub(super) mod clock;
 mod generate_root;
 mod init;
+mod init_token;
 mod join_token;
 mod key_status;
 pub(super) mod last_view;

@@ -47,6 +47,8 @@ pub(crate) struct Join {
     /// Keep retrying for at least ten minutes while the cluster is unavailable
     #[arg(long)]
     retry: bool,
+    #[command(flatten)]
+    init_token: super::init_token::InitToken,
     /// Accepted for compatibility, like the next two; nodes authenticate with a shared secret
     #[arg(long, hide = true)]
     leader_ca_cert: Option<String>,
@@ -78,7 +80,7 @@ impl Join {
     async fn run(&self, context: &Context) -> Result<Output, Failure> {
         let format = context.format()?;
         let address = context.node_address()?;
-        let operator = context.client().await?.operator();
+        let operator = self.init_token.apply(context, context.client().await?)?.operator();
         let mut retries = if self.retry { RETRIES_MAX } else { 0 };
         while let Err(error) = self.send(&operator, &address).await {
             if retries == 0 || !is_transient(error.code(), error.data()) {

@@ -56,6 +56,8 @@ struct InitBody {
     root_token_pgp_key: Option<String>,
     /// 0 or 1: an automatic seal stores the whole root key.
     stored_shares: Option<u8>,
+    /// Create an empty cluster although this node has belonged to another, to restore a backup.
+    new_cluster: Option<bool>,
 }
 
 #[derive(JsonSchema)]

@@ -28,7 +28,7 @@ pub(super) struct Context {
     namespace: String,
     client: Option<IpAddr>,
     port: u16,
-    headers: HeaderMap,
+    pub(super) headers: HeaderMap,
     certificates: Option<Certificates>,
     age: Option<StateAge>,
     wrap: Option<Wrap>,

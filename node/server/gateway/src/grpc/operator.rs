@@ -32,13 +32,14 @@ impl Operator for Handlers {
         request: Request<JoinClusterRequest>,
     ) -> Result<Response<JoinClusterResponse>, Status> {
         let (context, message) = split(request)?;
+        let allowed = self.dispatcher.check_init_token(&context.headers)?;
         let body = JoinBody {
             join_token: Some(message.join_token),
             leader_api_addr: Some(message.leader_api_addr),
             leader_cluster_addr: Some(message.leader_cluster_addr),
             non_voter: Some(Boolean(message.non_voter)),
         };
-        self.dispatcher.join(body.request()?, context.permit).await?;
+        self.dispatcher.join(allowed, body.request()?, context.permit).await?;
         Ok(Response::new(JoinClusterResponse {}))
     }
 
@@ -94,11 +95,12 @@ impl Operator for Handlers {
 
     async fn init(&self, request: Request<InitRequest>) -> Result<Response<InitResponse>, Status> {
         let (context, message) = split(request)?;
+        let allowed = self.dispatcher.check_init_token(&context.headers)?;
         let init = NodeInit {
             shares: share_count(message.secret_shares)?,
             threshold: share_count(message.secret_threshold)?,
         };
-        let response = self.dispatcher.init(init, context.permit).await?;
+        let response = self.dispatcher.init(allowed, init, false, context.permit).await?;
         Ok(Response::new(InitResponse {
             keys: response.keys.iter().map(|key| key.to_vec().into()).collect(),
             root_token: response.root_token.to_string(),

@@ -27,7 +27,9 @@ impl HttpApi {
             return Ok(json_response(StatusCode::OK, body));
         }
         require_method(request.method(), &WRITES)?;
+        let allowed = self.dispatcher.check_init_token(request.headers());
         let (body, permit) = self.read_object(request).await?;
+        let allowed = allowed?;
         let status = self.dispatcher.service.status();
         let are_recovery_keys = is_auto_unseal(&status);
         let mut warnings = unknown_fields("sys/init", &body);
@@ -40,7 +42,8 @@ impl HttpApi {
             return Err(ApiError::invalid("Vault is already initialized"));
         }
         let recipients = body.recipients(are_recovery_keys, self.ports.clock.wall_ms())?;
-        let response = self.dispatcher.init(shares, permit).await?;
+        let replaces = body.new_cluster == Some(Boolean(true));
+        let response = self.dispatcher.init(allowed, shares, replaces, permit).await?;
         let response = recipients.encrypt(response)?;
         respond(init_json(&response, are_recovery_keys)?, &warnings)
     }
@@ -60,9 +63,11 @@ impl HttpApi {
     /// `sys/storage/raft/join`.
     pub(super) async fn join(&self, request: Request<RequestBody>) -> HttpResult {
         require_method(request.method(), &WRITES)?;
+        let allowed = self.dispatcher.check_init_token(request.headers());
         let (body, permit) = self.read_object(request).await?;
+        let allowed = allowed?;
         let join = parse::<JoinBody>(&body)?.request()?;
-        self.dispatcher.join(join, permit).await?;
+        self.dispatcher.join(allowed, join, permit).await?;
         respond(to_json(&Joined { joined: true })?, &unknown_fields("sys/storage/raft/join", &body))
     }
 
@@ -169,6 +174,7 @@ struct InitBody {
     root_token_pgp_key: Option<Box<str>>,
     #[serde(default)]
     stored_shares: Option<Integer>,
+    new_cluster: Option<Boolean>,
 }
 
 impl InitBody {

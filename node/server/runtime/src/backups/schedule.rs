@@ -87,6 +87,11 @@ impl BackupScheduler {
         }
     }
 
+    /// Opens a schedule's destination.
+    pub(crate) fn open(&self, schedule: &Schedule) -> anyhow::Result<Box<dyn BackupStore>> {
+        self.stores.open(&schedule.destination)
+    }
+
     /// The status of every schedule by name, as the API returns it.
     pub(crate) fn statuses(&self) -> Result<Map<String, Value>, Error> {
         let render = |schedule: &Schedule| {

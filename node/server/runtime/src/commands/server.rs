@@ -125,6 +125,7 @@ fn verify(config: &NodeConfig, plugins: &Plugins) -> anyhow::Result<()> {
     let certificates = load_certificates(config)?;
     config.seal.open(plugins.key_services, &system::ports())?;
     BackupScheduler::check(config, plugins, system::ports())?;
+    config.init_rules.token_file.as_deref().map(crate::init::read_token).transpose()?;
     let now_s = system::ports().clock.wall_ms() / 1000;
     let (mut errors, mut warnings) = (config.seal.key_file_problems(), Vec::new());
     for (listener, tls) in config.listeners.iter().zip(&certificates) {

@@ -1,7 +1,8 @@
 //! The declarative first start: one node creates the cluster and runs the `initialize` requests.
 //!
 //! **One cluster.** Only the node at the `retry_join` address that sorts first may initialize, and
-//! only after every listed node has reported that it belongs to no cluster.
+//! only after every listed node has reported that it belongs to no cluster. It does not if there are
+//! signs of an earlier cluster (`earlier_cluster.rs`).
 //!
 //! **All or nothing.** A marker file exists from before the first write until the root token is
 //! revoked. In that time the node serves no client and admits no peer, so nothing depends on its
@@ -29,6 +30,7 @@ impl Initializer {
     /// Spawns the task that initializes the cluster, if there are `initialize` blocks and this
     /// node's address sorts first.
     pub(crate) fn spawn_first_start(self: &Arc<Self>) {
+        self.spawn_recording();
         if self.awaits_operator() {
             tracing::info!("{SETUP_ADVICE}");
         } else if self.replica.is_new() && self.base.config.initialize.is_empty() {
@@ -57,7 +59,8 @@ impl Initializer {
         let mut logged = String::new();
         while self.replica.is_new() {
             let is_ready = async {
-                self.check_peers_are_new().await?;
+                self.check_peers_are_new().await.inspect_err(|_| self.blocked_by.store(None))?;
+                self.check_no_earlier_cluster().await?;
                 if self.seals.has_key_service() {
                     self.seals.make_keys().await?;
                 }
@@ -69,13 +72,27 @@ impl Initializer {
                 self.base.set_initializing(chosen);
                 return chosen;
             };
+            let is_blocked = self.blocked_by.load().is_some();
             if reason.to_string() != logged {
                 logged = reason.to_string();
-                tracing::info!("not initializing a cluster: {logged}");
+                if is_blocked {
+                    tracing::error!("{logged}");
+                } else {
+                    tracing::info!("not initializing a cluster: {logged}");
+                }
             }
-            self.base.ports.clock.sleep(PROBE_INTERVAL).await;
+            let interval = if is_blocked { BLOCKED_INTERVAL } else { PROBE_INTERVAL };
+            self.base.ports.clock.sleep(interval).await;
         }
+        self.blocked_by.store(None);
         false
+    }
+
+    async fn check_no_earlier_cluster(&self) -> anyhow::Result<()> {
+        let evidence = self.find_earlier_cluster().await.map_err(with_detail)?;
+        let refusal = evidence.map(|evidence| self.refusal(&evidence));
+        self.blocked_by.store(refusal.clone().map(Arc::new));
+        refusal.map_or(Ok(()), |refusal| Err(anyhow::anyhow!(refusal)))
     }
 
     async fn check_peers_are_new(&self) -> anyhow::Result<()> {
@@ -202,4 +219,6 @@ impl Initializer {
 }
 
 const PROBE_INTERVAL: Duration = Duration::from_millis(500);
+/// Longer, because each round can list buckets.
+const BLOCKED_INTERVAL: Duration = Duration::from_secs(5);
 const REQUEST_TIME_MAX: Duration = Duration::from_secs(300);

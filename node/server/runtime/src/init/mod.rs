@@ -1,12 +1,16 @@
 //! Creates a cluster with this node as its first member, for `sys/init` or the `initialize` blocks.
 
+mod earlier_cluster;
 mod first_start;
 mod sources;
+mod token;
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use arc_swap::ArcSwapOption;
 use conclave_barrier::{NewBarrier, NewRecipient, RootKey, make_recipient};
+use conclave_core::internal::safeguards;
 use conclave_core::{BACKUP_PUBLIC_KEY, Core, Error, ErrorCode};
 use conclave_gateway::{InitRequest, InitResponse};
 use conclave_proto::v1;
@@ -17,19 +21,21 @@ use serde_json::json;
 use crate::audit::fields;
 use crate::auditor::Auditor;
 use crate::backup::BackupKey;
-use crate::backups::BACKUP_SEED;
+use crate::backups::{BACKUP_SEED, BackupScheduler};
 use crate::base::Base;
 use crate::certificates::Certificates;
 use crate::cluster_ca;
 use crate::errors::{already_initialized, from_barrier, internal};
 use crate::forwarding::Forwarder;
 use crate::join::Joiner;
+use crate::kubernetes::ClusterRecord;
 use crate::membership::feature_level;
 use crate::phase::Phase;
 use crate::replica::Replica;
 use crate::running::{FIRST_NODE_ID, Running};
 use crate::tls::ClusterCa;
 use crate::unseal::Unsealer;
+pub(crate) use token::read_token;
 
 /// Takes the node from [`Phase::Uninitialized`] to [`Phase::Unsealed`] as the only member.
 pub(crate) struct Initializer {
@@ -41,6 +47,18 @@ pub(crate) struct Initializer {
     auditor: Arc<Auditor>,
     forwarder: Arc<Forwarder>,
     certificates: Arc<Certificates>,
+    schedules: Arc<BackupScheduler>,
+    /// Only in a pod of the chart.
+    record: Option<ClusterRecord>,
+    /// Why the `initialize` blocks do not run, while an earlier cluster is the cause.
+    pub(crate) blocked_by: ArcSwapOption<String>,
+}
+
+/// How a new cluster starts.
+#[derive(Clone, Copy, Default)]
+struct Start {
+    stays_sealed: bool,
+    has_safeguards: bool,
 }
 
 impl Initializer {
@@ -54,6 +72,8 @@ impl Initializer {
         auditor: &Arc<Auditor>,
         forwarder: &Arc<Forwarder>,
         certificates: &Arc<Certificates>,
+        schedules: &Arc<BackupScheduler>,
+        record: Option<ClusterRecord>,
     ) -> Arc<Self> {
         Arc::new(Self {
             base: base.clone(),
@@ -64,6 +84,9 @@ impl Initializer {
             auditor: auditor.clone(),
             forwarder: forwarder.clone(),
             certificates: certificates.clone(),
+            schedules: schedules.clone(),
+            record,
+            blocked_by: ArcSwapOption::empty(),
         })
     }
 
@@ -78,25 +101,57 @@ impl Initializer {
 
     /// Creates the cluster, and unseals this node.
     pub(crate) async fn initialize(&self, request: InitRequest) -> Result<InitResponse, Error> {
-        self.create_audited(request, false).await
+        self.create_audited(request, Start::default()).await
     }
 
     /// Serves `sys/init`. With `emulate_vault`, a node without auto-unseal stays sealed.
     pub(crate) async fn serve(&self, request: InitRequest) -> Result<InitResponse, Error> {
-        let stays_sealed = self.base.config.emulate_vault && !self.seals.is_automatic();
-        self.create_audited(request, stays_sealed).await
+        let config = &self.base.config;
+        let start = Start {
+            stays_sealed: config.emulate_vault && !self.seals.is_automatic(),
+            has_safeguards: config.init_rules.safeguards,
+        };
+        self.create_audited(request, start).await
+    }
+
+    /// Checks that `sys/init` may create a cluster on this uninitialized node. `replaces` is the
+    /// caller's confirmation that an earlier cluster is lost.
+    pub(crate) async fn check_may_create(&self, replaces: bool) -> Result<(), Error> {
+        let config = &self.base.config;
+        let has_token = config.init_rules.token_file.is_some();
+        if config.initialize.is_empty() {
+            // Without these keys, scripts that restore into a new cluster need no confirmation.
+            let is_guarded = has_token || config.init_rules.cluster_id.is_some();
+            if is_guarded
+                && !replaces
+                && let Some(evidence) = self.find_earlier_cluster().await?
+            {
+                return Err(Error::invalid(self.refusal(&evidence)));
+            }
+            return Ok(());
+        }
+        // Only a caller with the token may make the node look for an earlier cluster.
+        let refusal = match has_token {
+            true => self.find_earlier_cluster().await?.map(|evidence| self.refusal(&evidence)),
+            false => self.blocked_by.load_full().as_deref().cloned(),
+        };
+        match refusal {
+            Some(_) if replaces && has_token => Ok(()),
+            Some(refusal) => Err(Error::invalid(refusal)),
+            None => Err(Error::invalid(INITIALIZES_ITSELF)),
+        }
     }
 
     /// These audit records are the first in the configured logs.
     async fn create_audited(
         &self,
         request: InitRequest,
-        stays_sealed: bool,
+        start: Start,
     ) -> Result<InitResponse, Error> {
         let logged =
             json!({"secret_shares": request.shares, "secret_threshold": request.threshold});
         let audit = self.auditor.begin("sys/init", logged).await?;
-        let created = self.create_cluster(request, stays_sealed).await;
+        let created = self.create_cluster(request, start).await;
         audit
             .end(created.as_ref().map(|created| fields(json!({"keys": created.keys.len()}))))
             .await;
@@ -106,7 +161,7 @@ impl Initializer {
     async fn create_cluster(
         &self,
         request: InitRequest,
-        stays_sealed: bool,
+        start: Start,
     ) -> Result<InitResponse, Error> {
         self.base.check_may_hold_keys()?;
         let ports = &self.base.ports;
@@ -161,11 +216,12 @@ impl Initializer {
             (BACKUP_PUBLIC_KEY.to_owned(), backup_key.public().as_bytes().to_vec().into()),
         ]);
         secrets.extend(self.certificates.initial_secret()?);
+        secrets.extend(start.has_safeguards.then(|| (safeguards::RECORD.into(), vec![1].into())));
         // Issue the certificate first: after the commit, an error would lose the shares and root
         // token.
         self.replica.issue_certificate(&ca, &running)?;
         let (barrier, root_token) = Core::initialise(new, ports, secrets).await?;
-        if stays_sealed {
+        if start.stays_sealed {
             self.unsealer.seal(&transition, running, "initialized with `emulate_vault`");
         } else {
             self.unsealer.start_serving(&transition, &running, barrier)?;
@@ -225,5 +281,6 @@ pub(crate) const SETUP_ADVICE: &str = "This node is not initialized. If it has l
     add it to its cluster again or restore a backup; see docs/start/first-server.md. If it is new, stop \
     it and run `conclaved setup`, which sets up TLS, the console and an administrator. To keep \
     this configuration instead, run `conclave operator init`.";
+const INITIALIZES_ITSELF: &str = "this cluster initializes itself from its `initialize` blocks";
 const LOCK_WAIT_MAX: Duration = Duration::from_secs(5);
 const FIRST_ELECTION_MAX: Duration = Duration::from_secs(10);

@@ -25,6 +25,7 @@ use crate::init::Initializer;
 use crate::join::Joiner;
 use crate::kept_rekey::KeptRekey;
 use crate::key_ceremonies::Ceremonies;
+use crate::kubernetes::ClusterRecord;
 use crate::local_reads::LocalReads;
 use crate::membership::Membership;
 use crate::metrics::Metrics;
@@ -80,6 +81,7 @@ impl Node {
         let schedules = BackupScheduler::new(&base, &backups, network, plugins);
         let autopilot = Autopilot::new(&base, &topology, space, &membership, &health);
         let announcer = Announcer::new(&base, &topology, &transport, &contacts, &migrator);
+        let record = ClusterRecord::from_environment(ports)?;
         let sets = StatefulSets::from_environment(ports)?;
         let scaler = sets.map(|sets| Scaler::new(&base, &membership, &health, sets));
 
@@ -99,9 +101,18 @@ impl Node {
                 &auditor,
                 &forwarder,
                 &certificates,
+                &schedules,
+                record,
             );
-            let status =
-                StatusReporter::new(&base, &topology, &health, &unsealer, &joiner, &migrator);
+            let status = StatusReporter::new(
+                &base,
+                &topology,
+                &health,
+                &unsealer,
+                &joiner,
+                &migrator,
+                &initializer,
+            );
             let housekeeper =
                 Housekeeper::new(&base, &metrics, &replica, &unsealer, &readiness, &status);
             let problems = ProblemReporter::new(Services { base: base.clone() });

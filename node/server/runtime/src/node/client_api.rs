@@ -167,11 +167,15 @@ impl Service for Node {
     }
 
     fn init(&self, request: InitRequest) -> BoxFuture<'_, Result<InitResponse, Error>> {
-        if !self.base.config.initialize.is_empty() && !self.status.report().initialized {
-            let message = "this cluster initializes itself from its `initialize` blocks";
-            return Box::pin(async move { Err(Error::invalid(message)) });
-        }
-        Box::pin(self.initializer.serve(request))
+        Box::pin(self.serve_init(request, false))
+    }
+
+    fn init_replacement(&self, request: InitRequest) -> BoxFuture<'_, Result<InitResponse, Error>> {
+        Box::pin(self.serve_init(request, true))
+    }
+
+    fn check_init_token(&self, token: Option<&Token>) -> Result<(), Error> {
+        self.initializer.check_token(token)
     }
 
     fn unseal(
@@ -291,6 +295,17 @@ impl Node {
         if let Ok(record) = crate::promotion::stored_seal_record(&store).await {
             self.status.stored_seal.get_or_init(|| record);
         }
+    }
+
+    async fn serve_init(
+        &self,
+        request: InitRequest,
+        replaces: bool,
+    ) -> Result<InitResponse, Error> {
+        if !self.status.report().initialized {
+            Box::pin(self.initializer.check_may_create(replaces)).await?;
+        }
+        self.initializer.serve(request).await
     }
 
     /// Refuses a request for a reason that the phase alone would misreport.

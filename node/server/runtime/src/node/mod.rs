@@ -37,7 +37,7 @@
 //! | `problems` | Runs this node's checks; collects the members' findings | When each problem was first seen |
 //! | `scaling` | Follows the size of Kubernetes StatefulSets | Whether this node has left |
 //! | `status` | `sys/seal-status`, `sys/health` | When this node became leader |
-//! | `init` | Creates a cluster | |
+//! | `init` | Creates a cluster, unless one has existed | Why it refuses to |
 //! | `join` | Joins a cluster | The join that waits for key shares |
 //! | `unseal` | Unseals and seals | Submitted shares; a retained root key; auto-unseal status |
 //! | `core_launcher` | Starts the core | Engines and worker threads |
@@ -201,6 +201,7 @@ impl Node {
     /// # Errors
     /// The node stopped by itself, because of an error that needs a restart.
     pub async fn run(self: &Arc<Self>, stop: impl Future<Output = ()>) -> anyhow::Result<()> {
+        self.initializer.prepare_token()?;
         self.joiner.spawn();
         self.unsealer.spawn_credential_renewal();
         self.migrator.spawn();

@@ -5,6 +5,7 @@ mod backups;
 mod clock;
 mod deployment;
 mod first_start;
+mod init_guards;
 mod readiness;
 mod replaced_state;
 mod restores;

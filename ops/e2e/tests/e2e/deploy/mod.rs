@@ -43,7 +43,7 @@ fn reserved_port() -> u16 {
     free_ports(1).unwrap()
 }
 
-fn wait_for_members(api: &Api, voters: usize, replicas: usize) {
+pub(crate) fn wait_for_members(api: &Api, voters: usize, replicas: usize) {
     api.retrying(&[503]).wait_for("sys/storage/raft/configuration", |response| {
         let members = items(&response["data"]["config"]["servers"]);
         let voting = members.iter().filter(|member| member["voter"] == true).count();

@@ -10,7 +10,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
-use crate::catalog::Catalog;
+use crate::catalog::{Catalog, ISSUING};
 use crate::error::{Cause, Result};
 use crate::fields::{given, listing, now, rfc3339};
 use crate::store::expiry::{self, DAY, Entry};
@@ -85,6 +85,8 @@ struct ExpiringQuery {
     within: Option<DurationMs>,
     /// Include the issuers that have already expired.
     expired_issuers: Option<bool>,
+    /// List only the issuers that may issue certificates, and those in their chains.
+    active_issuers: Option<bool>,
     /// The `next` value of the previous page.
     after: Option<String>,
     /// The page size, up to and by default 5,000.
@@ -108,6 +110,9 @@ struct Expiring {
     expiration: u64,
     role: String,
     is_ca: bool,
+    /// Set for an issuer of this mount.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    issuer_id: Option<String>,
 }
 
 async fn expiring(mut cx: Context<'_>, query: ExpiringQuery) -> Result<Json<ExpiringPage>> {
@@ -129,19 +134,33 @@ async fn expiring(mut cx: Context<'_>, query: ExpiringQuery) -> Result<Json<Expi
             && !entry.is_revoked
             && issuers.get(entry).is_none_or(|issuer| issuer.record.revoked_ms == 0)
     };
-    let mut entries = expiry::first(&mut cx, &period, after.as_ref(), limit + 1, wanted)?;
-    entries.extend(issuers.keys().filter(|entry| wanted(entry)).cloned());
+    let (mut entries, candidates) = match query.active_issuers {
+        Some(true) => (BTreeSet::new(), active_issuers(&catalog)),
+        _ => (
+            expiry::first(&mut cx, &period, after.as_ref(), limit + 1, wanted)?,
+            issuers.keys().cloned().collect(),
+        ),
+    };
+    entries.extend(candidates.into_iter().filter(|it| issuers.contains_key(it) && wanted(it)));
 
     let mut certificates = Vec::new();
     for entry in entries.iter().take(limit) {
         if let Some(issuer) = issuers.get(entry) {
-            certificates.push(describe(&issuer.own.certificate, String::new()));
+            let described = describe(&issuer.own.certificate, String::new());
+            certificates.push(Expiring { issuer_id: Some(issuer.record.id.clone()), ..described });
         } else if let Some(stored) = Stored::load(&mut cx, &entry.serial)? {
             certificates.push(describe(&stored.certificate, stored.role));
         }
     }
     let last = entries.iter().nth(limit - 1).filter(|_| entries.len() > limit);
     Ok(Json(ExpiringPage { certificates, next: last.map(Entry::name).unwrap_or_default() }))
+}
+
+/// Returns the chains of the issuers that may issue certificates.
+fn active_issuers(catalog: &Catalog) -> Vec<Entry> {
+    let issuers = catalog.issuers.iter();
+    let active = issuers.filter(|it| !it.key_id.is_empty() && it.record.settings.allows(ISSUING));
+    active.flat_map(|it| &it.chain).map(|link| Entry::of(&link.certificate)).collect()
 }
 
 fn describe(certificate: &Certificate, role: String) -> Expiring {
@@ -153,5 +172,6 @@ fn describe(certificate: &Certificate, role: String) -> Expiring {
         expiration: certificate.not_after,
         role,
         is_ca: certificate.is_ca(),
+        issuer_id: None,
     }
 }

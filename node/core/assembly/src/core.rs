@@ -276,14 +276,18 @@ impl Core {
         errors::contain_panic(self.sync.tend(self.kernel())).await
     }
 
-    /// Ends the work of [`Self::tend_sync`], because this node no longer leads.
+    /// Ends the work of [`Self::tend_sync`], because this node no longer leads. It also drops what
+    /// the node has found as the leader, which would be stale in a later term.
     pub fn stop_sync(&self) {
         self.sync.stop();
+        conclave_problems::internal::forget_scans(self.kernel());
     }
 
-    /// Counts the hygiene findings of all namespaces, and publishes them as metrics.
+    /// Counts the hygiene findings of all namespaces, and publishes them as metrics. The list of
+    /// problems gets the results of this scan, and of its other checks.
     pub async fn refresh_hygiene(&self, gauges: &mut HygieneGauges) -> Result<(), Error> {
-        errors::contain_panic(Box::pin(gauges.refresh(self.kernel()))).await
+        let scans = conclave_problems::internal::refresh_scans(self.kernel(), gauges);
+        errors::contain_panic(Box::pin(scans)).await
     }
 
     /// Counts the tokens, leases, entities and secrets of all namespaces.

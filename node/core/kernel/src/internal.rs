@@ -6,8 +6,11 @@ pub use conclave_records::internal::clock;
 pub use conclave_records::internal::namespace_rekey_response;
 pub use conclave_records::internal::{lineage, safeguards};
 
+pub use crate::attachments::attachment;
 pub use crate::endpoint::typed::{Data, data_of, typed};
+pub use crate::engine_host::failing::{FailingJob, visit_job_failures};
 pub use crate::engine_host::trial::admit_new_key;
+pub use crate::leases::failing::failing_revocations;
 pub use crate::set_back::{set_time_back, tend_clock};
 
 /// The version in `sys/health` and `sys/seal-status`. Vault's clients enable features by it, so it

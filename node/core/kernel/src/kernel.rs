@@ -1,5 +1,6 @@
 //! The state that all requests on an unsealed node share.
 
+use std::any::{Any, TypeId};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, AtomicUsize};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
@@ -114,6 +115,8 @@ pub struct Kernel {
     pub recipients: Recipients,
     /// Caches the epoch in which the feature level allows events. Only a restore lowers the level.
     pub(crate) events_epoch: AtomicU64,
+    /// What the handlers' crates keep in memory, by its type.
+    pub(crate) attachments: Mutex<BTreeMap<TypeId, Arc<dyn Any + Send + Sync>>>,
 }
 
 type StateCheck = fn(&mut Transaction) -> Result<bool, Error>;
@@ -175,6 +178,7 @@ impl Kernel {
             ceremony_limiter: CeremonyLimiter::default(),
             recipients: Recipients::default(),
             events_epoch: AtomicU64::default(),
+            attachments: Mutex::default(),
             barrier,
             engines,
             routes,

@@ -58,6 +58,7 @@ pub mod join_tokens;
 pub mod spent_codes;
 
 // The state that everything above shares.
+mod attachments;
 pub mod kernel;
 pub mod observer;
 pub mod plugins;

@@ -59,6 +59,7 @@ const TABLE: &[(&str, &[&str])] = &[
             "sync",
             "sync-state",
             "sys-api",
+            "team",
         ],
     ),
     ("conclave-plugin-mounts", &["barrier", "kernel", "mount", "plugin"]),

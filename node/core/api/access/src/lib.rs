@@ -47,6 +47,9 @@ mod pattern;
 mod reader;
 mod template;
 
+#[doc(hidden)]
+pub mod internal;
+
 use conclave_kernel::endpoint::{Endpoint, post};
 use conclave_mount::effects::SHOWS;
 

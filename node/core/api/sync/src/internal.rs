@@ -1,4 +1,4 @@
-//! The private items that a restore and the tests in `node/core/assembly/tests/core/units` use.
+//! The private items that a restore, the list of problems and the tests in `node/core/assembly/tests/core/units` use.
 //! They are outside the compatibility promise.
 
 pub use crate::carry::carry;
@@ -6,5 +6,6 @@ pub use crate::inventory::{Changed, Entry, Inventory};
 pub use crate::lane::queue::{Queue, Task};
 pub use crate::lane::{INSPECT, PENDING};
 pub use crate::memory::{TENANT_BYTES_MAX, Usage};
+pub use crate::problems::problems;
 pub use crate::reader::{Problem, Wanted, Yield};
 pub use crate::scan::{PAGE_SECRETS_MAX, page_size};

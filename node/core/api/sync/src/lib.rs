@@ -15,7 +15,8 @@
 //!
 //! The crate knows no platform's API; `conclave-destinations` has those.
 
-// The API.
+// The API, and the list of problems.
+mod problems;
 mod routes;
 
 // The leader's work.

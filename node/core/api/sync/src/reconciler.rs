@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use conclave_barrier::{NamespaceId, Transaction};
 use conclave_kernel::events::{self, WatchEvent};
+use conclave_kernel::internal::attachment;
 use conclave_kernel::transaction::update;
 use conclave_kernel::{Error, ErrorCode, Kernel, errors};
 use conclave_sync_state::notifications::Channel;
@@ -22,7 +23,11 @@ use crate::notifications::{Notifier, Shared};
 
 /// The leader's work for secrets sync.
 #[derive(Default)]
-pub struct Reconciler(Mutex<State>);
+pub struct Reconciler(Arc<Mutex<State>>);
+
+/// Lets a request find the reconciler that runs on its kernel.
+#[derive(Default)]
+struct Running(Mutex<Weak<Mutex<State>>>);
 
 #[derive(Default)]
 struct State {
@@ -54,6 +59,8 @@ struct Slot {
     worker: Option<Box<dyn Worker>>,
     news: News,
     progress: Progress,
+    /// Whether a step has succeeded, so that `progress` is known.
+    has_progress: bool,
     /// The number of consecutive steps that have failed.
     failures: u32,
 }
@@ -65,6 +72,7 @@ impl Reconciler {
     /// The state cannot be read.
     pub async fn tend(&self, kernel: &Arc<Kernel>) -> Result<Duration, Error> {
         let (erased, is_idle) = {
+            *lock(&attachment::<Running>(kernel).0) = Arc::downgrade(&self.0);
             let (mut state, tx) = (lock(&self.0), &mut kernel.transaction());
             if state.epoch != tx.view().epoch() {
                 let (epoch, revision) = (tx.view().epoch(), tx.view().revision());
@@ -87,6 +95,28 @@ impl Reconciler {
             publish(&Progress::default());
         }
     }
+}
+
+/// Returns the summed progress of a destination's lanes. Returns `None` unless this node leads, and
+/// the last step of each lane has succeeded.
+pub(crate) fn progress_of(
+    kernel: &Kernel,
+    namespace: NamespaceId,
+    destination: &DestinationId,
+) -> Option<Progress> {
+    let running = attachment::<Running>(kernel);
+    let state = lock(&running.0).upgrade()?;
+    let (state, mut total) = (lock(&state), None::<Progress>);
+    let slots =
+        state.namespaces.get(&namespace)?.slots.range((destination.clone(), String::new())..);
+    for (_, slot) in slots.take_while(|((id, _), _)| id == destination) {
+        let slot = lock(slot);
+        if !slot.has_progress || slot.failures > 0 {
+            return None;
+        }
+        total.get_or_insert_default().add(&slot.progress);
+    }
+    total
 }
 
 impl Drop for Reconciler {
@@ -228,8 +258,14 @@ impl Namespace {
 
 impl Slot {
     fn new(worker: Box<dyn Worker>) -> Arc<Mutex<Self>> {
-        let (news, progress) = Default::default();
-        Arc::new(Mutex::new(Self { worker: Some(worker), news, progress, failures: 0 }))
+        let (news, progress, has_progress) = Default::default();
+        Arc::new(Mutex::new(Self {
+            worker: Some(worker),
+            news,
+            progress,
+            has_progress,
+            failures: 0,
+        }))
     }
 
     fn add(&mut self, events: &[Arc<WatchEvent>], capacity: usize) {
@@ -261,7 +297,9 @@ fn run(
             {
                 let mut slot = lock(&slot);
                 match outcome {
-                    Ok(progress) => (slot.progress, slot.failures) = (progress, 0),
+                    Ok(progress) => {
+                        (slot.progress, slot.has_progress, slot.failures) = (progress, true, 0);
+                    }
                     Err(error) => {
                         if slot.failures == 0 && error.code == ErrorCode::Internal {
                             let detail = error.internal.as_deref();

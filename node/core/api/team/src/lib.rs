@@ -3,6 +3,9 @@
 //! The crate has no store and no permissions of its own. Its routes send ordinary requests with the
 //! caller's token, in an order that fails closed and is safe to repeat.
 
+#[doc(hidden)]
+pub mod internal;
+
 mod people;
 mod projects;
 mod search;

@@ -8,6 +8,9 @@ use crate::expiration::index::{self, Entry, JobId};
 use crate::transaction::READ_BATCH;
 use crate::{Error, errors, rows};
 
+/// The stored error of a run that recorded no result.
+pub(super) const INTERRUPTED: &str = "the run was interrupted, as by a leader change";
+
 /// A scheduled job of an engine. Tags are never reused.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub(super) struct JobRecord {

@@ -18,7 +18,7 @@ use conclave_mount::{Event, JOB_TIME_MAX, MountKey, Plan, Request, Storage};
 use conclave_records::internal::clock::{self, SetBack};
 
 use super::MountHost;
-use super::job_record::{JobRecord, change, id_of, load, page, put, remove};
+use super::job_record::{INTERRUPTED, JobRecord, change, id_of, load, page, put, remove};
 use super::job_report::{self, printable};
 use crate::expiration::index::{self, Entry, JobId};
 use crate::locks::shared;
@@ -51,8 +51,6 @@ const SUSPENSION_MS: u64 = 60_000;
 
 /// The expiry index slot for jobs that wait out a cluster pause. It is never due.
 const PARKED_SECOND: u64 = 1 << 50;
-
-const INTERRUPTED: &str = "the run was interrupted, as by a leader change";
 
 /// Schedules or cancels a job in `tx`. A rescheduled job keeps its last error.
 pub(super) fn plan(

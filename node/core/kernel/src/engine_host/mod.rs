@@ -1,5 +1,6 @@
 //! An engine's view of one transaction: its rows, jobs, password policies and identities.
 
+pub(crate) mod failing;
 mod job_record;
 mod job_report;
 pub(crate) mod jobs;
@@ -152,18 +153,7 @@ impl Kernel {
         &self,
         mut each: impl FnMut(NamespaceId, Vec<u8>, String) + Send,
     ) -> Result<(), Error> {
-        let mut after = None;
-        loop {
-            let (jobs, next) = job_record::page(&self.transaction(), after.as_ref())?;
-            for job in jobs.into_iter().filter(|job| job.failed_ms > 0) {
-                each(job.namespace()?, job.mount, job.name);
-            }
-            after = next;
-            if after.is_none() {
-                return Ok(());
-            }
-            conclave_ports::yield_once().await;
-        }
+        failing::visit_job_failures(self, |job| each(job.namespace, job.mount, job.name)).await
     }
 
     /// Counts the jobs that a pause holds: all of them, and those that are due.

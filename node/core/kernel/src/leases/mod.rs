@@ -17,6 +17,7 @@ mod bulk;
 mod bulk_order;
 mod connection;
 mod expire;
+pub(crate) mod failing;
 pub mod import;
 mod issue;
 mod origin;

@@ -67,8 +67,27 @@ kinds! {
     // The audit log and disk space.
 
     // Secrets, leases and other stored objects.
+    RevocationFailing "revocation_failing" Warning "Credentials whose leases have ended still work.";
+    JobFailing "job_failing" Warning
+        "Passwords are not rotated, CRLs go out of date, or other work of an engine is left undone.";
+    CallOutcomeUnknown "call_outcome_unknown" Warning
+        "An external system may have credentials that no lease will revoke.";
+    IssuerExpiring "issuer_expiring" Warning
+        "Clients will reject the certificates of this CA once it has expired.";
+    IssuerExpired "issuer_expired" Critical "Clients reject the certificates of this CA.";
+    SyncFailing "sync_failing" Warning "The destination lacks secrets, or has old values.";
+    SyncHeld "sync_held" Warning "The destination has other values than the cluster.";
+    SyncOrphaned "sync_orphaned" Warning "The destination has secrets that nothing updates.";
+    ChannelFailing "channel_failing" Warning "The channel's receiver gets no notifications.";
+    OldSecret "old_secret" Warning "A value that has leaked stays useful for longer than you allow.";
+    OutlivingToken "outliving_token" Warning "A deleted user or role still has access.";
 
     // Readiness of the installation.
+    AuditOff "audit_off" Setup "After a breach, no log shows which requests were made.";
+    SafeguardsOff "safeguards_off" Setup "Mistakes that the safer defaults prevent go unnoticed.";
+    TooFewAdministrators "too_few_administrators" Setup
+        "If one person is away or loses their login, nobody can administer the cluster.";
+    RootToken "root_token" Setup "Whoever obtains the token can do everything, with no time limit.";
 }
 
 impl Kind {

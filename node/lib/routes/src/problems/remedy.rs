@@ -1,5 +1,7 @@
 //! What an operator should do about a problem, and the command that does it.
 
+mod stored;
+
 use conclave_wire::internal::shell_argument as quoted;
 use serde::{Deserialize, Serialize};
 
@@ -14,7 +16,35 @@ pub enum Remedy {
     // Backups and keys.
     // The audit log and disk space.
     // Secrets, leases and other stored objects.
+    /// Retries the revocations of the mount with this accessor.
+    RetryRevocations { accessor: String },
+    /// Corrects what makes a job fail.
+    CorrectJob,
+    /// Dismisses these calls with an unknown outcome.
+    DismissCalls { ids: Vec<String> },
+    /// Replaces the PKI issuer at this path.
+    ReplaceIssuer { path: String },
+    /// Retries the failed items of a sync destination.
+    RetrySync { destination: String },
+    /// Overwrites the held copies at a sync destination.
+    ReleaseHeld { destination: String },
+    /// Deletes the orphaned copies at a sync destination.
+    DeleteOrphaned { destination: String },
+    /// Resends the pending message of the notification channel with this name.
+    ResendNotification { channel: String },
+    /// Gives secrets new values.
+    RotateSecrets,
+    /// Revokes the token with this accessor.
+    RevokeToken { accessor: String },
+    /// Resolves the listed problems of a kind, so that the list has room for the others.
+    ResolveListed,
     // Readiness of the installation.
+    /// Enables an audit device.
+    EnableAudit,
+    /// Turns the setting `safeguards` on.
+    EnableSafeguards,
+    /// Invites another administrator.
+    InviteAdministrator,
 }
 
 /// A remedy as the list shows it.
@@ -52,7 +82,21 @@ impl Remedy {
             // Backups and keys.
             // The audit log and disk space.
             // Secrets, leases and other stored objects.
+            Self::RetryRevocations { accessor } => stored::retry_revocations(accessor),
+            Self::CorrectJob => stored::correct_job(),
+            Self::DismissCalls { ids } => stored::dismiss_calls(ids),
+            Self::ReplaceIssuer { path } => stored::replace_issuer(path),
+            Self::RetrySync { destination } => stored::retry_sync(destination),
+            Self::ReleaseHeld { destination } => stored::release_held(destination),
+            Self::DeleteOrphaned { destination } => stored::delete_orphaned(destination),
+            Self::ResendNotification { channel } => stored::resend_notification(channel),
+            Self::RotateSecrets => stored::rotate_secrets(),
+            Self::RevokeToken { accessor } => stored::revoke_token(accessor),
+            Self::ResolveListed => stored::resolve_listed(),
             // Readiness of the installation.
+            Self::EnableAudit => stored::enable_audit(),
+            Self::EnableSafeguards => stored::enable_safeguards(),
+            Self::InviteAdministrator => stored::invite_administrator(),
         }
     }
 }

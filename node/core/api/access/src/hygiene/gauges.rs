@@ -6,6 +6,7 @@ use conclave_kernel::{Error, Kernel, transaction};
 use conclave_mount::fields::Integer;
 use metrics::{Gauge, describe_gauge, gauge};
 
+use super::problems::Found;
 use super::{Body, Report};
 use crate::reader::Reader;
 
@@ -16,6 +17,25 @@ pub struct HygieneGauges {
     published: Vec<Gauge>,
 }
 
+/// The part of the state that a scan has finished.
+pub enum Scanned {
+    /// The tokens of all namespaces.
+    Tokens,
+    /// The secrets of one namespace.
+    Secrets(NamespaceId),
+}
+
+type Receiver<'a> = dyn Fn(Scanned, Found) + Sync + 'a;
+
+/// Runs [`HygieneGauges::refresh`], and passes the problems of each finished part to `receive`.
+pub async fn refresh_hygiene(
+    gauges: &mut HygieneGauges,
+    kernel: &Kernel,
+    receive: &Receiver<'_>,
+) -> Result<(), Error> {
+    gauges.scan(kernel, receive).await
+}
+
 impl HygieneGauges {
     /// Runs the report with its default thresholds in every namespace, and publishes the totals. A
     /// namespace that cannot be read is skipped, and counted in a gauge of its own.
@@ -23,6 +43,10 @@ impl HygieneGauges {
     /// # Errors
     /// The tokens or the list of namespaces cannot be read.
     pub async fn refresh(&mut self, kernel: &Kernel) -> Result<(), Error> {
+        self.scan(kernel, &|_, _| {}).await
+    }
+
+    async fn scan(&mut self, kernel: &Kernel, receive: &Receiver<'_>) -> Result<(), Error> {
         let (mut tx, now_ms) = transaction::begin(&kernel.barrier).await?;
         let mut namespaces = vec![NamespaceId::ROOT];
         for namespace in kernel.namespaces.at(&mut tx)?.all() {
@@ -34,6 +58,7 @@ impl HygieneGauges {
         let reader = &mut Reader::new(kernel, kernel.transaction(), now_ms, Charge::for_report());
         (reader.follows_writes, reader.is_background) = (true, true);
         let mut held = report.check_tokens(reader, None).await?;
+        receive(Scanned::Tokens, report.problems.take_tokens());
         let _held_memory = std::mem::replace(&mut reader.memory, Charge::for_report());
         let mut skipped = 0_u32;
         for namespace in namespaces {
@@ -43,7 +68,12 @@ impl HygieneGauges {
                 report.check_namespace(reader, held).await
             };
             // A sealed or oversized namespace must not hide the findings of the others.
-            skipped += u32::from(Box::pin(check).await.is_err());
+            let outcome = Box::pin(check).await;
+            let old_secrets = report.problems.take_old_secrets(namespace);
+            match outcome {
+                Ok(()) => receive(Scanned::Secrets(namespace), old_secrets),
+                Err(_) => skipped += 1,
+            }
         }
         self.publish(&report, skipped);
         Ok(())

@@ -9,6 +9,7 @@ use conclave_kernel::policy_store::{self, DEFAULT_POLICY, ROOT_POLICY};
 use conclave_kernel::tokens::{self, TokenRecord};
 use conclave_kernel::{Error, rows};
 use conclave_policy::weight;
+use conclave_routes::problems::Kind;
 
 use super::deleted_sources::DeletedSources;
 use super::{NON_EXPIRING_TOKEN, OUTLIVING_TOKEN, ROOT_TOKEN, Report, UNUSED_POLICY};
@@ -60,6 +61,7 @@ impl Report {
     fn add_outliving(&mut self, token: &TokenRecord, source: &str) -> Result<(), Error> {
         let time = (token.expires_ms > 0).then(|| self.wall.format(token.expires_ms));
         let detail = format!("still valid, although {source} was deleted");
+        self.problems.add_token(Kind::OutlivingToken, token, detail.clone(), None)?;
         self.add(OUTLIVING_TOKEN, &token.accessor, time, &detail)
     }
 
@@ -73,12 +75,13 @@ impl Report {
             _ => return Ok(()),
         };
         let kind = if token.is_root() { ROOT_TOKEN } else { NON_EXPIRING_TOKEN };
-        self.add(
-            kind,
-            &token.accessor,
-            Some(self.wall.format(token.created_ms)),
-            &format!("{} {lifetime}", token.display_name),
-        )
+        let detail = format!("{} {lifetime}", token.display_name);
+        if token.is_root() && (token.expires_ms == 0 || is_renewed_forever) {
+            let (detail, since_ms) =
+                (format!("the token {detail}"), self.wall.of(token.created_ms));
+            self.problems.add_token(Kind::RootToken, token, detail, Some(since_ms))?;
+        }
+        self.add(kind, &token.accessor, Some(self.wall.format(token.created_ms)), &detail)
     }
 
     pub(super) async fn check_policies(
@@ -103,7 +106,7 @@ impl Report {
         if unused.is_empty() {
             return Ok(());
         }
-        let (namespace, collects) = (reader.tx.namespace(), !reader.is_background);
+        let (namespace, collects) = (reader.tx.namespace(), self.collects_history);
         let batch = BatchTokens::load(reader.kernel, namespace, collects, &reader.memory).await?;
         batch
             .tokens

@@ -1,10 +1,12 @@
 //! `sys/access/hygiene`: what is unused, too old, too powerful or about to expire.
 
+mod certificates;
 mod deleted_sources;
 mod expiries;
-mod gauges;
+pub(crate) mod gauges;
 mod identities;
 mod mounts;
+pub(crate) mod problems;
 
 use std::collections::BTreeSet;
 
@@ -42,7 +44,7 @@ pub(crate) struct Body {
 pub(crate) async fn serve(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
     let mut report = Report::new(body, cx.kernel.wall_time(cx.call.now_ms))?;
     let reader = &mut Reader::for_request(cx, report.page.memory()).await?;
-    reader.follows_writes = true;
+    (reader.follows_writes, report.collects_history) = (true, true);
     let namespace = reader.tx.namespace();
     let held = report.check_tokens(reader, Some(namespace)).await?.remove(&namespace);
     Box::pin(report.check_namespace(reader, held.unwrap_or_default())).await?;
@@ -62,6 +64,10 @@ struct Report {
     expiries: Option<expiries::Expiries>,
     /// Of the current namespace. A copy is in use, however long ago it was sent.
     copied: Copied,
+    /// The findings that belong in the list of problems.
+    problems: problems::Collected,
+    /// Whether it first commits the history that the members have pending, which takes a log entry.
+    collects_history: bool,
 }
 
 impl Report {
@@ -73,10 +79,12 @@ impl Report {
             page: Page::new(&select("kinds", body.kinds, &KINDS)?, body.after, body.limit)?,
             wall,
             cutoff_ms: wall.cluster_ms.saturating_sub(or_days(body.unused_for, 90)),
-            expiring_within_ms: or_days(body.expiring_within, 30),
+            expiring_within_ms: or_days(body.expiring_within, EXPIRING_WITHIN_DAYS),
             uses: None,
             expiries: None,
             copied: Copied::default(),
+            problems: problems::Collected::default(),
+            collects_history: false,
         })
     }
 
@@ -95,7 +103,7 @@ impl Report {
         if needs_history || self.page.wants(OLD_SECRET) {
             let (kernel, namespace) = (reader.kernel, reader.tx.namespace());
             self.uses = None;
-            let collects = !reader.is_background;
+            let collects = self.collects_history;
             let uses = LastUses::load_within(kernel, namespace, collects, &reader.memory).await?;
             if needs_history {
                 self.warn_of_gaps(&uses);
@@ -209,5 +217,6 @@ const KINDS: [&str; 10] = [
     NO_BACKUP,
 ];
 
+const EXPIRING_WITHIN_DAYS: u64 = 30;
 const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 const WARNINGS_MAX: usize = 100;

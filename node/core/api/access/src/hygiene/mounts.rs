@@ -8,6 +8,7 @@ use conclave_mount::parse_duration;
 use conclave_policy::weight;
 use serde_json::{Value, json};
 
+use super::certificates::ExpiringPages;
 use super::{
     DAY_MS, EXPIRING_CERTIFICATE, EXPIRING_SECRET_ID, OLD_SECRET, Report, UNREAD_SECRET,
     UNUSED_ROLE,
@@ -48,6 +49,10 @@ impl Report {
         }
         let has_versions =
             reader.kernel.engines.of(mount)?.serves_versioned_secrets(&mount.options);
+        if !has_versions && !self.page.wants(UNREAD_SECRET) && !mount.options.contains_key(MAX_AGE)
+        {
+            return Ok(());
+        }
         let mut names =
             Keys::of(reader, mount, Operation::Scan, if has_versions { "metadata/" } else { "" });
         if !has_versions {
@@ -139,6 +144,7 @@ impl Report {
             Some(_) => format!("no recorded write since {}", self.wall.format(since_ms)),
         };
         let time = known_ms.map(|ms| self.wall.format(ms));
+        self.problems.add_old_secret(&mount.path);
         self.add(OLD_SECRET, &format!("{}{name}", mount.path), time, &detail)
     }
 
@@ -253,41 +259,19 @@ impl Report {
         if !self.page.wants(EXPIRING_CERTIFICATE) {
             return Ok(());
         }
-        let (within, mut after) =
-            (self.expiring_within_ms.div_ceil(1000).to_string(), String::new());
-        loop {
-            let query = [
-                ("within", within.as_str()),
-                ("after", after.as_str()),
-                ("limit", "256"),
-                ("expired_issuers", "true"),
-            ];
-            let page = reader.get(mount, "certs/expiring", &query).await?;
-            for certificate in page["certificates"].as_array().into_iter().flatten() {
-                let [serial, subject, not_after] = ["serial_number", "common_name", "not_after"]
-                    .map(|key| text(&certificate[key]));
-                let subject =
-                    if subject.is_empty() { text(&certificate["dns_names"][0]) } else { subject };
-                let has_expired = time_ms(&certificate["not_after"])
-                    .is_some_and(|ms| ms < self.wall.of(self.wall.cluster_ms));
-                let is_authority = certificate["is_ca"] == true;
-                let kind = if is_authority { "CA " } else { "" };
+        let mut pages = ExpiringPages::new(mount, self.expiring_within_ms, false);
+        while let Some(page) = pages.next(reader).await? {
+            for certificate in page {
+                let has_expired = certificate.expiry_ms() < self.wall.of(self.wall.cluster_ms);
+                let kind = if certificate.is_ca { "CA " } else { "" };
                 let detail =
-                    [kind, subject, if has_expired { " has expired" } else { "" }].concat();
-                let name = format!("{}cert/{serial}", mount.path);
-                self.add_expiry(
-                    EXPIRING_CERTIFICATE,
-                    &name,
-                    not_after.into(),
-                    &detail,
-                    is_authority,
-                )?;
-            }
-            after = text(&page["next"]).into();
-            if after.is_empty() {
-                return Ok(());
+                    [kind, certificate.name(), if has_expired { " has expired" } else { "" }];
+                let name = format!("{}cert/{}", mount.path, certificate.serial_number);
+                let (time, is_ca) = (certificate.not_after.clone(), certificate.is_ca);
+                self.add_expiry(EXPIRING_CERTIFICATE, &name, time, &detail.concat(), is_ca)?;
             }
         }
+        Ok(())
     }
 }
 

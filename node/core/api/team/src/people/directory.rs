@@ -43,6 +43,16 @@ struct Config {
     case_sensitive_names: Option<bool>,
 }
 
+/// Counts the people who can sign in to the root namespace and administer it, up to `limit`.
+pub async fn count_administrators(
+    kernel: &Kernel,
+    now_ms: u64,
+    limit: usize,
+) -> Result<usize, Error> {
+    let directory = Directory::open_in(kernel, NamespaceId::ROOT, now_ms).await?;
+    directory.count_administrators(None, limit).await
+}
+
 impl<'a> Directory<'a> {
     pub(super) async fn open(cx: &mut Context<'a>) -> Result<Self, Error> {
         Self::open_in(cx.kernel, cx.tx.namespace(), cx.call.now_ms).await
@@ -253,15 +263,24 @@ impl<'a> Directory<'a> {
 
     /// Whether any administrator can sign in, apart from the person whose ID is `except`.
     pub(super) async fn has_administrator(&self, except: &str) -> Result<bool, Error> {
-        let mut is_found = false;
+        Ok(self.count_administrators(Some(except), 1).await? > 0)
+    }
+
+    /// Counts the administrators who can sign in, up to `limit`.
+    async fn count_administrators(
+        &self,
+        except: Option<&str>,
+        limit: usize,
+    ) -> Result<usize, Error> {
+        let mut count = 0;
         self.visit(|person| {
-            if !is_found && person.status() == Status::Active && person.id() != except {
-                is_found = self.is_administrator(&person)?;
+            if count < limit && person.status() == Status::Active && except != Some(&*person.id()) {
+                count += usize::from(self.is_administrator(&person)?);
             }
             Ok(())
         })
         .await?;
-        Ok(is_found)
+        Ok(count)
     }
 
     pub(super) async fn is_last_administrator(&self, person: &Person) -> Result<bool, Error> {

@@ -16,7 +16,7 @@ mod show;
 mod access;
 mod change;
 mod comparison;
-mod directory;
+pub(crate) mod directory;
 mod exposure;
 mod password;
 mod person;

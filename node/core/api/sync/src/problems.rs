@@ -1,0 +1,68 @@
+//! The problems of destinations and notification channels.
+
+use conclave_barrier::{NamespaceId, Transaction};
+use conclave_kernel::{Error, Kernel};
+use conclave_routes::problems::{Finding, Kind, Remedy};
+use conclave_sync_state::notifications::{Channel, Delivery};
+use conclave_sync_state::{Destination, store};
+
+use crate::lane::Progress;
+use crate::{reconciler, setup};
+
+/// Findings, and the reasons why some may be missing. Each has its namespace.
+type Outcome = (Vec<(NamespaceId, Finding)>, Vec<(NamespaceId, String)>);
+
+/// Checks the destinations and channels of all namespaces that are neither sealed nor deleted. It
+/// takes the numbers of items from the leader's lanes, and so reads no secret.
+pub async fn problems(kernel: &Kernel) -> Result<Outcome, Error> {
+    let (mut findings, mut gaps) = Outcome::default();
+    let namespaces = store::announcements(&mut kernel.transaction())?;
+    for (namespace, _) in namespaces {
+        conclave_ports::yield_once().await;
+        let Ok(mut tx) = setup::newest(kernel, namespace) else { continue };
+        if setup::namespace_of(kernel, &mut tx).is_err() {
+            continue;
+        }
+        let mut own = of_channels(&mut tx)?;
+        for destination in store::destinations(&mut tx)? {
+            let id = &destination.id;
+            match reconciler::progress_of(kernel, namespace, id) {
+                Some(progress) => own.extend(of_destination(&destination, &progress)),
+                None => gaps.push((namespace, format!("the leader has not yet compared {id}"))),
+            }
+        }
+        findings.extend(own.into_iter().map(|finding| (namespace, finding)));
+    }
+    Ok((findings, gaps))
+}
+
+fn of_destination(stored: &Destination, progress: &Progress) -> Vec<Finding> {
+    let (name, mut found) = (stored.id.to_string(), Vec::new());
+    let mut add = |kind, count: usize, what: &str, remedy| {
+        if count > 0 {
+            found.push(Finding::new(kind, &name, format!("{what}: {count}"), remedy));
+        }
+    };
+    // As in the destination's status, names that were left out count as one failed item.
+    let failed = progress.failed + usize::from(!stored.incomplete.is_empty());
+    add(Kind::SyncFailing, failed, "failed items", Remedy::RetrySync { destination: name.clone() });
+    let remedy = Remedy::ReleaseHeld { destination: name.clone() };
+    add(Kind::SyncHeld, progress.held, "copies that may be newer than their secrets", remedy);
+    let remedy = Remedy::DeleteOrphaned { destination: name.clone() };
+    add(Kind::SyncOrphaned, progress.orphaned, "copies without a source", remedy);
+    found
+}
+
+fn of_channels(tx: &mut Transaction) -> Result<Vec<Finding>, Error> {
+    let mut found = Vec::new();
+    for channel in Channel::names(tx)? {
+        let Delivery { pending, error, .. } = Delivery::load(tx, &channel)?;
+        if let Some(message) = pending.filter(|_| !error.is_empty()) {
+            let detail = format!("a message is not delivered: {error}");
+            let (subject, remedy) = (channel.clone(), Remedy::ResendNotification { channel });
+            let finding = Finding::new(Kind::ChannelFailing, subject, detail, remedy);
+            found.push(finding.since(message.wall_ms));
+        }
+    }
+    Ok(found)
+}

@@ -2,9 +2,12 @@
 
 pub use conclave_kernel::internal::clock;
 pub use conclave_kernel::internal::{ancestry, lineage, safeguards};
+pub use conclave_sys_api::internal::{Recoverability, RecoverabilityHost};
 pub use conclave_sys_api::internal::{is_rekey_update, keep_cluster_response, parse_fetch};
 
-pub use crate::restore::{BACKUP_STATUS_PREFIX, Merged, Replacing, describe_contents, merge};
+pub use crate::restore::{
+    BACKUP_STATUS_PREFIX, Merged, PROOFS_RECORD, Replacing, describe_contents, merge,
+};
 pub use crate::rollback::without_key_names;
 
 pub use conclave_kernel::internal::audit_anchors::SavedAnchors;

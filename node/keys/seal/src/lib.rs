@@ -27,6 +27,7 @@ mod key_service;
 mod seals;
 
 mod attempts;
+mod key_check;
 mod rekey_attempt;
 
 mod deprecated;

@@ -188,7 +188,8 @@ fn find_key(config: &SealConfig, record: &SealRecord) -> Result<Option<Found>, S
     }
 }
 
-fn has_static_recipient(record: &SealRecord) -> bool {
+/// Whether a static key alone unseals the record.
+pub fn has_static_recipient(record: &SealRecord) -> bool {
     record.recipients.iter().any(|recipient| recipient.kind == KIND)
 }
 
@@ -213,7 +214,10 @@ pub(crate) fn unseal_with_submitted_key(
 }
 
 /// The root key, if `key` is one of the record's static keys.
-fn unwrap_static(record: &SealRecord, key: &SealKey) -> Result<Option<RootKey>, SealError> {
+pub(crate) fn unwrap_static(
+    record: &SealRecord,
+    key: &SealKey,
+) -> Result<Option<RootKey>, SealError> {
     let recipients = record.recipients.iter().enumerate();
     for (index, _) in recipients.filter(|(_, recipient)| recipient.kind == KIND) {
         match unwrap_root_key(record, index, key) {
@@ -282,7 +286,7 @@ fn read_file(path: &Path) -> std::io::Result<Zeroizing<Vec<u8>>> {
 
 /// Parses a key that is raw, hex or base64. 32 hex digits are rejected: they encode only 16 bytes,
 /// and must not pass as a raw key.
-fn parse_key(bytes: &[u8]) -> Option<SecretKey<KEY_BYTES>> {
+pub(crate) fn parse_key(bytes: &[u8]) -> Option<SecretKey<KEY_BYTES>> {
     if bytes.len() == KEY_BYTES && !bytes.iter().all(u8::is_ascii_hexdigit) {
         return secret_key(bytes);
     }

@@ -14,6 +14,7 @@
 
 #![doc(hidden)]
 
+pub mod backups;
 pub mod clock;
 pub mod history;
 pub mod leaks;

@@ -3,6 +3,7 @@
 //! Every part of the product describes what is wrong as a [`Finding`] of a [`Kind`]. The list adds
 //! where it was found, since when, and whether it is dismissed.
 
+mod backups;
 mod finding;
 mod kind;
 mod remedy;

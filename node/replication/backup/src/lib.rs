@@ -21,10 +21,12 @@ mod sign;
 mod verify;
 mod write;
 
+mod checks;
 mod order;
 mod schedule;
 mod spool;
 mod store;
+mod volume;
 
 mod deprecated;
 
@@ -48,7 +50,11 @@ pub use deprecated::*;
 /// Items for the other crates of this workspace. They are outside the compatibility promise.
 #[doc(hidden)]
 pub mod internal {
-    pub use crate::order::{Newest, advance_retention};
+    pub use crate::checks::{Checks, OpenedBackup};
+    pub use crate::order::{Newest, advance_retention, expendable, plan_thinning};
+    pub use crate::schedule::{checks, checks_mut, failure};
+    pub use crate::store::checksum;
+    pub use crate::volume::Volume;
 }
 
 /// A backup cannot be written or trusted.

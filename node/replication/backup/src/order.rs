@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use prost::Message;
 
+use crate::schedule::checks;
 use crate::{BackupError, Manifest, ScheduleStatus, Series, inspect};
 
 /// Records `latest` as a schedule's newest backup, and returns the files that its retention
@@ -45,6 +46,39 @@ pub fn advance_retention<'a>(
     names.retain(|name| retention.kept.iter().all(|kept| Some(kept.stamp) != stamp(name)));
     status.retention = Some(retention).filter(|it| *it != Retention::default());
     series.expired(&names, latest, retain)
+}
+
+/// Of a destination's `files`, the backups that may be deleted to make room, oldest first, with
+/// their sizes. The newest, the newest verified one and those from before a clock jump are not among
+/// them.
+pub fn expendable(
+    status: &ScheduleStatus,
+    series: &Series,
+    files: BTreeMap<String, u64>,
+) -> Vec<(String, u64)> {
+    let (retention, checks) = (status.retention.clone().unwrap_or_default(), checks(status));
+    let ranks: BTreeMap<u64, usize> = retention.order.iter().copied().zip(0..).collect();
+    let stamped = files.into_iter().filter_map(|file| Some((stamp(series, &file.0)?, file)));
+    let mut backups = Vec::from_iter(stamped);
+    backups.sort_by_key(|(stamp, _)| ranks.get(stamp).copied().unwrap_or(usize::MAX));
+    backups.pop();
+    backups.retain(|(stamp, (name, _))| {
+        *name != checks.verified_name && retention.kept.iter().all(|kept| kept.stamp != *stamp)
+    });
+    backups.into_iter().map(|(_, file)| file).collect()
+}
+
+/// Given each schedule's [`expendable`] backups, returns how many of them to delete in order to free
+/// `missing_bytes`. The schedule with the most backups gives up its oldest first, so that frequent
+/// backups do not displace rare ones. `None` if deleting all of them would not be enough.
+pub fn plan_thinning(schedules: &[Vec<(String, u64)>], missing_bytes: u64) -> Option<Vec<usize>> {
+    let (mut counts, mut freed_bytes) = (vec![0; schedules.len()], 0_u64);
+    while freed_bytes < missing_bytes {
+        let fullest = (0..schedules.len()).max_by_key(|at| schedules[*at].len() - counts[*at])?;
+        freed_bytes = freed_bytes.saturating_add(schedules[fullest].get(counts[fullest])?.1);
+        counts[fullest] += 1;
+    }
+    Some(counts)
 }
 
 /// What retention knows beyond the files' names. It is empty unless a clock has jumped. A version

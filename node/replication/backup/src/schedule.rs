@@ -6,6 +6,7 @@ use conclave_mount::format_time;
 use prost::Message;
 use serde_json::{Value, json};
 
+use crate::checks::Checks;
 use crate::order::Retention;
 use crate::store::PARTIAL_SUFFIX;
 
@@ -34,6 +35,23 @@ pub struct ScheduleStatus {
     is_abandoned: bool,
     #[prost(message, optional, tag = "10")]
     pub(crate) retention: Option<Retention>,
+    #[prost(message, optional, tag = "11")]
+    checks: Option<Checks>,
+}
+
+/// Returns what a schedule has checked.
+pub fn checks(status: &ScheduleStatus) -> Checks {
+    status.checks.clone().unwrap_or_default()
+}
+
+/// Gives access to what a schedule has checked.
+pub fn checks_mut(status: &mut ScheduleStatus) -> &mut Checks {
+    status.checks.get_or_insert_default()
+}
+
+/// The error of a schedule's latest finished attempt, if that failed.
+pub fn failure(status: &ScheduleStatus) -> Option<&str> {
+    (status.consecutive_errors > 0).then_some(&status.error)
 }
 
 impl ScheduleStatus {
@@ -89,6 +107,7 @@ impl ScheduleStatus {
 
     /// The status as the API returns it.
     pub fn render(&self, interval: Duration) -> Value {
+        let checks = checks(self);
         json!({
             "consecutive_errors": self.consecutive_errors,
             "last_snapshot_start": format_time(self.start_ms),
@@ -98,6 +117,11 @@ impl ScheduleStatus {
             "last_snapshot_url": self.url,
             "last_success": format_time(self.success_ms),
             "size_bytes": self.size_bytes,
+            "last_verified": format_time(checks.verified_ms),
+            "last_verify_error": checks.verify_error,
+            "off_machine": checks.is_off_machine,
+            "multipart_error": checks.multipart_error,
+            "last_thinned": format_time(checks.thinned_ms),
             "next_snapshot_start": format_time(self.next_start_ms(interval)),
         })
     }

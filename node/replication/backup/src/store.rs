@@ -9,6 +9,9 @@ use anyhow::{Context, ensure};
 use conclave_system::files::{explain_read_only, make_private_dir};
 use futures::future::BoxFuture;
 use ring::digest;
+use rustix::fs::{Advice, fadvise};
+
+use crate::volume::Volume;
 
 /// A flat collection of backup files.
 pub trait BackupStore: Send + Sync {
@@ -23,6 +26,30 @@ pub trait BackupStore: Send + Sync {
     /// Stores a durable copy of `file`, and returns its URL. The copy appears under `name` only
     /// once it is complete and its checksum matches.
     fn put<'a>(&'a self, name: &'a str, file: &'a Path) -> BoxFuture<'a, anyhow::Result<String>>;
+
+    /// Like [`Self::put`], but as a multipart upload even if the file is small. `None` unless such
+    /// an upload can need more permissions.
+    fn put_in_parts<'a>(
+        &'a self,
+        _name: &'a str,
+        _file: &'a Path,
+    ) -> Option<BoxFuture<'a, anyhow::Result<String>>> {
+        None
+    }
+
+    /// Reads a stored file of this size back, in bounded memory, and returns its SHA-256.
+    fn read_checksum<'a>(
+        &'a self,
+        _name: &'a str,
+        _size_bytes: u64,
+    ) -> BoxFuture<'a, anyhow::Result<[u8; 32]>> {
+        Box::pin(async { anyhow::bail!("this program cannot read from the storage type") })
+    }
+
+    /// Whether the files are known to be on another machine. It may block.
+    fn is_off_machine(&self) -> bool {
+        false
+    }
 
     /// The sizes of the files whose names start with `prefix`.
     fn list<'a>(&'a self, prefix: &'a str) -> BoxFuture<'a, anyhow::Result<BTreeMap<String, u64>>>;
@@ -50,6 +77,23 @@ impl BackupStore for DirectoryStore {
             File::open(&self.0)?.sync_all()?;
             Ok(format!("file://{}", path.display()))
         })
+    }
+
+    fn read_checksum<'a>(
+        &'a self,
+        name: &'a str,
+        _: u64,
+    ) -> BoxFuture<'a, anyhow::Result<[u8; 32]>> {
+        self.blocking(move || {
+            let path = self.0.join(name);
+            // The page cache would hide what the device has. Not every file system can drop it.
+            let _ = fadvise(File::open(&path)?, 0, None, Advice::DontNeed);
+            Ok(checksum(&path)?)
+        })
+    }
+
+    fn is_off_machine(&self) -> bool {
+        Volume::of(&self.0).is_ok_and(|volume| volume.is_network)
     }
 
     fn list<'a>(&'a self, prefix: &'a str) -> BoxFuture<'a, anyhow::Result<BTreeMap<String, u64>>> {
@@ -82,12 +126,16 @@ impl DirectoryStore {
     }
 }
 
-fn checksum(path: &Path) -> io::Result<Vec<u8>> {
+/// The SHA-256 of a file.
+///
+/// # Errors
+/// An I/O error.
+pub fn checksum(path: &Path) -> io::Result<[u8; 32]> {
     let (mut file, mut hash) = (File::open(path)?, digest::Context::new(&digest::SHA256));
     let mut buffer = vec![0; 1 << 16];
     loop {
         match file.read(&mut buffer)? {
-            0 => return Ok(hash.finish().as_ref().to_vec()),
+            0 => return Ok(hash.finish().as_ref().try_into().expect("SHA-256 has 32 bytes")),
             count => hash.update(&buffer[..count]),
         }
     }

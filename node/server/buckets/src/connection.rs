@@ -44,6 +44,10 @@ impl Connection {
         Self { url: url.to_owned(), ports, signer: Arc::new(signer), credentials, transfers }
     }
 
+    pub(crate) fn is_s3(&self) -> bool {
+        matches!(*self.signer, Signer::Aws(..))
+    }
+
     /// Repeats one request until it succeeds, the server rejects it, or a limit is reached.
     pub(crate) async fn retry<T, E, F>(&self, attempt: impl Fn() -> F) -> Result<T, Error>
     where
@@ -137,8 +141,12 @@ impl Transport for Transfers {
                 _ => no_response(&error.message),
             })?;
             // S3 sends status 200 before it joins the parts, and reports a failure in the body.
-            let has_error = String::from_utf8_lossy(response.body()).contains("</Error>");
-            if has_error && response.status().is_success() {
+            // A range of an object has status 206.
+            let status = response.status();
+            if status.is_success()
+                && status != StatusCode::PARTIAL_CONTENT
+                && String::from_utf8_lossy(response.body()).contains("</Error>")
+            {
                 *response.status_mut() = StatusCode::INTERNAL_SERVER_ERROR;
             }
             Ok(response)

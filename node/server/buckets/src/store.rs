@@ -1,8 +1,9 @@
-//! Uploads, lists and deletes backups. An upload holds one part in memory at a time.
+//! Uploads, reads, lists and deletes backups. A transfer holds one part in memory at a time.
 
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::Read as _;
+use std::net::IpAddr;
 use std::panic::AssertUnwindSafe;
 use std::path::Path;
 
@@ -11,11 +12,13 @@ use bytes::Bytes;
 use conclave_backup::BackupStore;
 use conclave_cloud::{Error, escape};
 use futures::future::{BoxFuture, FutureExt};
-use http::Request;
+use http::header::RANGE;
+use http::{Request, Uri};
 use object_store::list::{PaginatedListOptions, PaginatedListStore};
 use object_store::multipart::MultipartStore;
 use object_store::path::Path as Key;
 use object_store::{MultipartId, ObjectStore, PutOptions, PutPayload};
+use ring::digest;
 
 use crate::connection::{Connection, REQUEST_TIME_MAX};
 
@@ -47,11 +50,11 @@ impl Store {
         Self { api, connection, display_url, prefix, part_bytes_min: PART_BYTES_MIN }
     }
 
-    async fn put(&self, name: &str, path: &Path) -> anyhow::Result<String> {
+    async fn put(&self, name: &str, path: &Path, in_parts: bool) -> anyhow::Result<String> {
         let key = self.key(name)?;
         let file = File::open(path)?;
         let size = file.metadata()?.len();
-        match self.upload(&key, &file, size).await {
+        match self.upload(&key, &file, size, in_parts).await {
             Err(error) if !self.is_stored_despite(&error, name, size).await => Err(error),
             _ => Ok(format!("{}/{key}", self.display_url)),
         }
@@ -74,9 +77,15 @@ impl Store {
             && self.list(prefix).await.is_ok_and(|sizes| sizes.get(name) == Some(&size))
     }
 
-    async fn upload(&self, key: &Key, file: &File, size: u64) -> anyhow::Result<()> {
+    async fn upload(
+        &self,
+        key: &Key,
+        file: &File,
+        size: u64,
+        in_parts: bool,
+    ) -> anyhow::Result<()> {
         let Self { api, connection, .. } = self;
-        if size <= self.part_bytes_min {
+        if size <= self.part_bytes_min && !in_parts {
             let data = read(file, size)?;
             connection.retry(|| api.put_opts(key, data.clone(), PutOptions::default())).await?;
             return Ok(());
@@ -145,12 +154,42 @@ impl Store {
     /// Every service accepts a plain `DELETE`. The library would use Azure's batch API, which not
     /// every kind of account has.
     async fn delete(&self, name: &str) -> anyhow::Result<()> {
-        let Self { connection, prefix, .. } = self;
-        let segments: Vec<_> = format!("{prefix}{name}").split('/').map(escape).collect();
-        let url = format!("{}/{}", connection.url, segments.join("/"));
-        let request = Request::delete(url).body(Bytes::new())?;
+        let connection = &self.connection;
+        let request = Request::delete(self.url(name)).body(Bytes::new())?;
         let deleted = connection.retry(|| connection.send(request.clone())).await;
         Ok(deleted.map(drop).or_else(Error::ignore_not_found)?)
+    }
+
+    /// Downloads an object in ranges, each of which is retried by itself, and returns its SHA-256.
+    async fn read_checksum(&self, name: &str, size: u64) -> anyhow::Result<[u8; 32]> {
+        let (connection, mut hash) = (&self.connection, digest::Context::new(&digest::SHA256));
+        let range_bytes = self.part_bytes_min.min(RANGE_BYTES_MAX);
+        for start in (0..size).step_by(range_bytes as usize) {
+            let end = size.min(start + range_bytes);
+            let range = format!("bytes={start}-{}", end - 1);
+            let request = Request::get(self.url(name)).header(RANGE, range).body(Bytes::new())?;
+            let body = connection.retry(|| connection.send(request.clone())).await?.into_body();
+            ensure!(body.len() as u64 == end - start, "the service did not return the range");
+            hash.update(&body);
+        }
+        Ok(hash.finish().as_ref().try_into()?)
+    }
+
+    fn url(&self, name: &str) -> String {
+        let segments: Vec<_> = format!("{}{name}", self.prefix).split('/').map(escape).collect();
+        format!("{}/{}", self.connection.url, segments.join("/"))
+    }
+
+    /// Whether the endpoint is not a loopback address or name.
+    fn is_off_machine(&self) -> bool {
+        let url = self.connection.url.parse::<Uri>().unwrap_or_default();
+        let host = url.host().unwrap_or("localhost").trim_matches(['[', ']', '.']);
+        match host.parse::<IpAddr>().map(|ip| ip.to_canonical()) {
+            Ok(ip) => !ip.is_loopback() && !ip.is_unspecified(),
+            Err(_) => {
+                !host.rsplit('.').next().is_some_and(|it| it.eq_ignore_ascii_case("localhost"))
+            }
+        }
     }
 }
 
@@ -192,7 +231,28 @@ impl BackupStore for Guarded {
     }
 
     fn put<'a>(&'a self, name: &'a str, file: &'a Path) -> BoxFuture<'a, anyhow::Result<String>> {
-        self.run(|store| store.put(name, file))
+        self.run(|store| store.put(name, file, false))
+    }
+
+    fn put_in_parts<'a>(
+        &'a self,
+        name: &'a str,
+        file: &'a Path,
+    ) -> Option<BoxFuture<'a, anyhow::Result<String>>> {
+        let is_s3 = self.0.as_ref().is_ok_and(|store| store.connection.is_s3());
+        is_s3.then(|| self.run(|store| store.put(name, file, true)))
+    }
+
+    fn read_checksum<'a>(
+        &'a self,
+        name: &'a str,
+        size_bytes: u64,
+    ) -> BoxFuture<'a, anyhow::Result<[u8; 32]>> {
+        self.run(move |store| store.read_checksum(name, size_bytes))
+    }
+
+    fn is_off_machine(&self) -> bool {
+        self.0.as_ref().is_ok_and(Store::is_off_machine)
     }
 
     fn list<'a>(&'a self, prefix: &'a str) -> BoxFuture<'a, anyhow::Result<BTreeMap<String, u64>>> {
@@ -207,6 +267,8 @@ impl BackupStore for Guarded {
 /// The limits of S3 and Google Cloud for multipart uploads. Azure's are wider.
 const PART_BYTES_MIN: u64 = 5 << 20;
 const PARTS_MAX: u64 = 10_000;
+/// Below the network's limit for a response.
+const RANGE_BYTES_MAX: u64 = 2 << 20;
 const ETAG_BYTES_MAX: usize = 1024;
 const PAGES_MAX: usize = 1000;
 /// Room for the largest `retain`.

@@ -16,7 +16,7 @@ use conclave_core::key_ceremonies::{
     KeyCeremonies, RekeyPlan, RekeyProgress, RekeyStep, RootProgress, RootStep, ShareSet,
 };
 use conclave_core::{Core, Error, ErrorCode};
-use conclave_seal::internal::authorizing_key;
+use conclave_seal::internal::{KeyCheck, Presented, authorizing_key};
 use conclave_seal::{
     Attempts, Leadership, RekeyStatus, Seals, Share, is_automatic, share_recipient,
     static_recipient_of,
@@ -35,6 +35,7 @@ pub(crate) struct Ceremonies {
     seals: Arc<Seals>,
     migrator: Arc<SealMigrator>,
     attempts: Mutex<Attempts>,
+    key_check: Mutex<KeyCheck>,
     pub(crate) kept: Arc<KeptRekey>,
 }
 
@@ -128,6 +129,7 @@ impl Ceremonies {
             seals: seals.clone(),
             migrator: migrator.clone(),
             attempts: Mutex::new(Attempts::new(base.ports.rng.clone())),
+            key_check: Mutex::default(),
             kept,
         })
     }
@@ -135,6 +137,23 @@ impl Ceremonies {
     /// Discards all attempts and their shares.
     pub(crate) fn reset(&self) {
         self.attempts().forget();
+        *self.key_check() = KeyCheck::default();
+    }
+
+    /// Checks a copy of the static key, or one share. Also returns the record that it was checked
+    /// against.
+    pub(crate) fn present_key(&self, text: &str) -> Result<(Presented, SealRecord), Error> {
+        let (term, record) = self.leader_state()?;
+        let presented = self.key_check().present(Leadership { term, record: &record }, text);
+        let presented = presented.map_err(from_seal)?;
+        if let Presented::Shares(_) = presented {
+            self.kept.shares_used(&record);
+        }
+        Ok((presented, record))
+    }
+
+    fn key_check(&self) -> MutexGuard<'_, KeyCheck> {
+        self.key_check.lock().expect("no code panics while it holds the check")
     }
 
     async fn run_rekey_step(&self, set: ShareSet, step: RekeyStep) -> Result<RekeyProgress, Error> {

@@ -15,6 +15,7 @@ mod members;
 mod pause;
 mod peers;
 mod pgp;
+mod prove;
 mod raft;
 mod region;
 mod rekey;
@@ -57,6 +58,11 @@ pub(crate) enum Operator {
   conclave operator rekey -verify -nonce=VERIFICATION_NONCE")]
     #[command(alias = "rotate-keys")]
     Rekey(rekey::Rekey),
+    /// Prove that you have a copy of the seal key, or enough shares; neither is stored
+    #[command(after_help = "Examples:
+  conclave operator prove-key
+  conclave operator prove-key /media/usb/seal.key")]
+    ProveKey(prove::ProveKey),
     /// Rotate the encryption key used for new writes
     Rotate(rotate::Rotate),
     /// Show the status of the active encryption key
@@ -116,6 +122,7 @@ impl Operator {
             Self::Seal(seal) => seal.run(context).await,
             Self::GenerateRoot(generate_root) => generate_root.run(context).await,
             Self::Rekey(rekey) => rekey.run(context).await,
+            Self::ProveKey(prove) => prove.run(context).await,
             Self::Rotate(rotate) => rotate.run(context).await,
             Self::KeyStatus(key_status) => key_status.run(context).await,
             Self::Ca(ca) => ca.run(context).await,

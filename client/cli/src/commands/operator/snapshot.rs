@@ -10,6 +10,7 @@ use conclave_sdk::{ErrorCode, Operation};
 use conclave_workstation::snapshot_file::Draft;
 use serde_json::{Value, json};
 
+use super::prove::ProveBackup;
 use super::restore::Restore;
 use crate::{Context, Failure, Format, Output, Style, conclaved, output};
 
@@ -23,6 +24,8 @@ pub(crate) enum Snapshot {
     Verify(Verify),
     /// Show a snapshot's metadata; when run as vault or bao, also verify it
     Inspect(Inspect),
+    /// Prove that this machine has an intact copy of a scheduled backup
+    Prove(ProveBackup),
 }
 
 #[derive(Debug, Args)]
@@ -57,6 +60,7 @@ impl Snapshot {
         match self {
             Self::Save(save) => save.run(context).await,
             Self::Restore(restore) => restore.run(context).await,
+            Self::Prove(prove) => prove.run(context).await,
             Self::Verify(Verify { key, file }) => Err(conclaved::replace_process(
                 verify_arguments(context.format()?, key.as_deref(), file),
             )),

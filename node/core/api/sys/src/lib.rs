@@ -4,6 +4,7 @@ mod actors;
 mod audit;
 mod audited_headers;
 mod autopilot;
+mod backups;
 mod capabilities;
 mod clock;
 mod config_routes;
@@ -37,6 +38,7 @@ mod policy_versions;
 mod quota_path;
 mod quotas;
 mod raft_configuration;
+mod recoverability;
 mod regions;
 mod rekey;
 mod rekey_backup;
@@ -101,6 +103,7 @@ pub fn routes() -> Vec<Endpoint> {
         config_routes::routes(),
         wrapping::routes(),
         autopilot::routes(),
+        backups::routes(),
         regions::routes(),
         pause::routes(),
         clock::routes(),

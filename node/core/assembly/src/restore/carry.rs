@@ -12,7 +12,10 @@ use conclave_lost_writes::internal::block_on;
 use conclave_sys_api::internal::discard_used_responses;
 
 /// The cluster secrets that keep their current values.
-const CLUSTER_SECRETS: &[&str] = &[FEATURE_LEVEL_RECORD, safeguards::RECORD];
+const CLUSTER_SECRETS: &[&str] = &[FEATURE_LEVEL_RECORD, safeguards::RECORD, PROOFS_RECORD];
+
+/// The name of the cluster secret that has the proofs of copies of backups and keys.
+pub const PROOFS_RECORD: &str = "proofs";
 
 /// Starts the name of the cluster secret that has a backup schedule's status.
 pub const BACKUP_STATUS_PREFIX: &str = "backup-status-";

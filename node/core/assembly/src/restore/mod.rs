@@ -26,7 +26,7 @@ use conclave_lost_writes::internal::{
 };
 use conclave_routes::restore::{Merge, Options};
 
-pub use self::carry::BACKUP_STATUS_PREFIX;
+pub use self::carry::{BACKUP_STATUS_PREFIX, PROOFS_RECORD};
 use crate::Core;
 use crate::core::extensions;
 use crate::repair::areas;

@@ -131,6 +131,13 @@ pub trait Operator: KeyCeremonies {
         Ok(Map::new())
     }
 
+    /// The node's backup schedules and proofs of copies; `None` for a simulated node. Its type
+    /// belongs to `conclave-sys-api`, so that the kernel does not depend on the types of routes.
+    #[doc(hidden)]
+    fn recoverability(&self) -> Option<&dyn std::any::Any> {
+        None
+    }
+
     /// The highest feature level that all members have reported.
     fn feature_level(&self) -> u32 {
         FEATURE_LEVEL

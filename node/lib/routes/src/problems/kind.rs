@@ -63,6 +63,15 @@ kinds! {
     // Certificates of the nodes.
 
     // Backups and keys.
+    BackupFailing "backup_failing" Warning "A restore would lose every change since the last good backup.";
+    BackupOverdue "backup_overdue" Warning "A restore would lose more changes than the schedule allows.";
+    BackupMultipartFailing "backup_multipart_failing" Warning "Backups will fail once they exceed 5 MiB.";
+    BackupsThinned "backups_thinned" Warning "Backups reach less far back than `retain` specifies.";
+    NoBackup "no_backup" Setup "If the data is lost or damaged, nothing can restore it.";
+    BackupUnverified "backup_unverified" Setup "A damaged backup would be noticed only when it is needed.";
+    NoOffsiteBackup "no_offsite_backup" Setup "The backups would be lost together with the machine.";
+    NoRecoveryShares "no_recovery_shares" Setup "If the seal's key or the last administrator's login is lost, so are the secrets.";
+    KeyUnproven "key_unproven" Setup "If no copy of the key or the shares works, no backup can be restored.";
 
     // The audit log and disk space.
 

@@ -5,6 +5,8 @@ mod stored;
 use conclave_wire::internal::shell_argument as quoted;
 use serde::{Deserialize, Serialize};
 
+use super::backups;
+
 /// An operator's action. Paths are relative to the problem's namespace.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Remedy {
@@ -14,6 +16,22 @@ pub enum Remedy {
     // The members' settings.
     // Certificates of the nodes.
     // Backups and keys.
+    /// Adds a `backup` block. No route does that, so that no token can choose where a node writes.
+    ScheduleBackups,
+    /// Takes this schedule's next backup now, once its destination works.
+    RunBackup { schedule: String },
+    /// Lets the nodes read this schedule's backups, and takes one.
+    AllowReadingBackups { schedule: String },
+    /// Lets the nodes upload this schedule's backups in parts, and takes one.
+    AllowMultipartUploads { schedule: String },
+    /// Adds this much space to a directory of backups, or keeps fewer.
+    AddBackupSpace { mebibytes: u64 },
+    /// Proves that a backup has a copy on another machine.
+    ProveBackup,
+    /// Creates the first recovery shares.
+    CreateRecoveryShares,
+    /// Presents a copy of the seal key, or the shares.
+    ProveKey,
     // The audit log and disk space.
     // Secrets, leases and other stored objects.
     /// Retries the revocations of the mount with this accessor.
@@ -80,6 +98,14 @@ impl Remedy {
             // The members' settings.
             // Certificates of the nodes.
             // Backups and keys.
+            Self::ScheduleBackups => (backups::SCHEDULE.into(), None),
+            Self::RunBackup { schedule } => backups::run(backups::RUN, schedule),
+            Self::AllowReadingBackups { schedule } => backups::run(backups::READ, schedule),
+            Self::AllowMultipartUploads { schedule } => backups::run(backups::PARTS, schedule),
+            Self::AddBackupSpace { mebibytes } => backups::add_space(*mebibytes),
+            Self::ProveBackup => backups::prove_backup(),
+            Self::CreateRecoveryShares => backups::create_shares(),
+            Self::ProveKey => backups::prove_key(),
             // The audit log and disk space.
             // Secrets, leases and other stored objects.
             Self::RetryRevocations { accessor } => stored::retry_revocations(accessor),

@@ -4,12 +4,16 @@
 
 mod audited_stream;
 mod download;
+mod findings;
 mod merge;
 mod plan;
+mod proofs;
 mod replaced;
 mod restore;
+mod room;
 mod schedule;
 mod scratch;
+mod stored_status;
 
 use std::io;
 use std::sync::Arc;
@@ -35,6 +39,7 @@ use crate::seal_migration::SealMigrator;
 use audited_stream::AuditedStream;
 use download::Download;
 
+pub(crate) use proofs::Proofs;
 pub(crate) use schedule::BackupScheduler;
 
 /// Owns the spool directory, which holds backups' temporary files, and limits how many saves and
@@ -192,6 +197,11 @@ impl Backups {
 impl Permits {
     fn new() -> Self {
         Self { saves: Arc::new(Semaphore::new(SAVES_MAX)), restores: Semaphore::new(1) }
+    }
+
+    /// Whether no download or restore has temporary files.
+    fn are_unused(&self) -> bool {
+        self.saves.available_permits() == SAVES_MAX && self.restores.available_permits() == 1
     }
 
     fn save(&self) -> Result<OwnedSemaphorePermit, Error> {

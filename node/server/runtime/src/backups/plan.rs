@@ -242,7 +242,7 @@ impl Drop for RestorePlan {
 }
 
 /// Reads how a backup is sealed.
-fn read_seal(core: &Core, state: &SnapshotReader) -> Result<BackupSeal, Error> {
+pub(super) fn read_seal(core: &Core, state: &SnapshotReader) -> Result<BackupSeal, Error> {
     let keys = BackupSeal::rows().map(|key| row_record_key(&key.segments, key.flat));
     let mut found = tokio::task::block_in_place(|| state.find_values(&keys)).map_err(internal)?;
     let values: [Bytes; 2] = keys.map(|key| found.remove(&key).unwrap_or_default());

@@ -10,7 +10,7 @@ use crate::announce::Announcer;
 use crate::auditor::Auditor;
 use crate::autopilot::Autopilot;
 use crate::backup::Spool;
-use crate::backups::{BackupScheduler, Backups};
+use crate::backups::{BackupScheduler, Backups, Proofs};
 use crate::base::Base;
 use crate::certificates::Certificates;
 use crate::contacts::Contacts;
@@ -115,8 +115,10 @@ impl Node {
             );
             let housekeeper =
                 Housekeeper::new(&base, &metrics, &replica, &unsealer, &readiness, &status);
-            let problems = ProblemReporter::new(Services { base: base.clone() });
+            let problems =
+                ProblemReporter::new(Services { base: base.clone(), schedules: schedules.clone() });
             Self {
+                proofs: Proofs::host(&base, &schedules, &ceremonies),
                 tickets: Tickets::new(&base, &topology, &auditor),
                 history: HistoryWriter::new(&base, &transport),
                 promoter: Promoter::new(

@@ -138,6 +138,7 @@ pub struct Node {
     announcer: Arc<Announcer>,
     autopilot: Arc<Autopilot>,
     schedules: Arc<BackupScheduler>,
+    proofs: conclave_core::internal::RecoverabilityHost,
     backups: Arc<Backups>,
     pub(crate) certificates: Arc<Certificates>,
     health: Arc<HealthCheck>,

@@ -87,6 +87,10 @@ impl Operator for Node {
         self.schedules.statuses()
     }
 
+    fn recoverability(&self) -> Option<&dyn std::any::Any> {
+        Some(&self.proofs)
+    }
+
     fn feature_level(&self) -> u32 {
         self.membership.feature_level()
     }

@@ -5,11 +5,13 @@ use std::sync::Arc;
 use conclave_routes::problems::Finding;
 
 use super::phase;
+use crate::backups::BackupScheduler;
 use crate::base::Base;
 
 /// The services that checks read. Add the one that a new check needs.
 pub(crate) struct Services {
     pub(crate) base: Arc<Base>,
+    pub(crate) schedules: Arc<BackupScheduler>,
 }
 
 /// A check runs every few seconds and for each request of the list, in every phase, so it must not
@@ -23,6 +25,7 @@ pub(super) const CHECKS: &[Check] = &[
     // The members' settings.
     // Certificates of the nodes.
     // Backups and keys.
+    |node| node.schedules.node_findings(),
     // The audit log and disk space.
     // Readiness of the installation.
 ];

@@ -49,4 +49,10 @@ const EFFECTS: &[Row] = &[
         off: "It restores the object with a warning",
         on: "It is refused without `-undelete`",
     },
+    Row {
+        name: "backups-fill-disk",
+        when: "A scheduled backup does not fit, and its block does not set `thin_out`",
+        off: "It fails until you free space",
+        on: "Older backups are deleted to make room",
+    },
 ];

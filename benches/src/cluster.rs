@@ -137,6 +137,14 @@ impl Cluster {
         ))
     }
 
+    /// Kills these nodes, starts them again, and waits until each serves requests.
+    pub(crate) fn restart_nodes(&mut self, nodes: &[usize]) -> anyhow::Result<()> {
+        nodes.iter().try_for_each(|node| self.dev.nodes[*node].kill())?;
+        nodes.iter().try_for_each(|node| self.dev.nodes[*node].start())?;
+        nodes.iter().for_each(|node| drop(self.nodes()[*node].api.retrying(&[503]).get("sys/mounts")));
+        Ok(())
+    }
+
     /// Shuts the nodes down gracefully, which a build for profile-guided optimization needs in order
     /// to write its counters.
     pub(crate) fn stop(mut self) -> anyhow::Result<()> {

@@ -7,6 +7,7 @@
 
 mod agent;
 mod big_state;
+mod doctor;
 mod engines;
 mod failover;
 mod import;
@@ -81,6 +82,8 @@ enum Command {
     LdapLogin(provider_login::Arguments),
     /// Memory use and write pauses during snapshots of a large state, under a memory limit.
     BigState(big_state::Arguments),
+    /// The duration of `conclave doctor` with 100,000 secrets, also after a failover and a restart.
+    Doctor(doctor::Arguments),
     /// Transit, JWT login and PostgreSQL credentials.
     Engines(engines::Arguments),
     /// How long writes fail after the leader is killed.
@@ -165,6 +168,7 @@ async fn main() -> anyhow::Result<()> {
         Some(Command::AwsLogin(arguments)) => provider_login::aws(arguments).await,
         Some(Command::LdapLogin(arguments)) => provider_login::ldap(arguments).await,
         Some(Command::BigState(arguments)) => big_state::run(arguments).await,
+        Some(Command::Doctor(arguments)) => doctor::run(arguments).await,
         Some(Command::Engines(arguments)) => engines::run(arguments).await,
         Some(Command::FailOver(arguments)) => failover::run(arguments).await,
         Some(Command::Import(arguments)) => import::run(&arguments),

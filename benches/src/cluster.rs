@@ -141,7 +141,9 @@ impl Cluster {
     pub(crate) fn restart_nodes(&mut self, nodes: &[usize]) -> anyhow::Result<()> {
         nodes.iter().try_for_each(|node| self.dev.nodes[*node].kill())?;
         nodes.iter().try_for_each(|node| self.dev.nodes[*node].start())?;
-        nodes.iter().for_each(|node| drop(self.nodes()[*node].api.retrying(&[503]).get("sys/mounts")));
+        nodes
+            .iter()
+            .for_each(|node| drop(self.nodes()[*node].api.retrying(&[503]).get("sys/mounts")));
         Ok(())
     }
 

@@ -16,6 +16,7 @@ mod oidc;
 mod people;
 mod projects;
 mod repair;
+mod stored_problems;
 mod sync;
 mod sys;
 mod token;

@@ -6,6 +6,7 @@ mod program;
 mod table;
 
 mod command;
+pub(crate) mod stored;
 
 pub(crate) use program::{Doctor, Problem};
 pub(crate) use table::{Case, Fixture, check, run_remedy};

@@ -5,6 +5,7 @@ use serde_json::Value::Null;
 use serde_json::json;
 
 use super::{calls, start, storage, wait_for_calls};
+use crate::doctor::{Case, check, run_remedy};
 
 /// The number of plugin processes on a node.
 pub(super) fn processes(api: &Api) -> usize {
@@ -35,6 +36,14 @@ fn a_crash_fails_one_request_and_a_reload_fails_none() {
     assert_eq!(api.get("p/items/a")["data"]["value"], "cached");
     api.post("sys/plugins/reload/backend", json!({"plugin": "test"}));
     assert_eq!(api.get("p/items/a")["data"]["value"], "");
+}
+
+#[test]
+#[ignore = "needs go"]
+fn doctor_lists_a_call_that_crashed_until_it_is_dismissed() {
+    let cause = |it: &mut Cluster| drop(it.api().expect(500, "POST", "p/exit", Null));
+    let case = Case { id: "call_outcome_unknown", cause, repair: run_remedy };
+    check(&mut start(1).cluster, &[case]);
 }
 
 #[test]

@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# docs/operate/install.md and docs/operate/production.md with the Debian package. The first node runs from the
+# docs/operate/install.md and docs/operate/manual-cluster.md with the Debian package. The first node runs from the
 # packaged unit. The others run from copies with their own directories and loopback addresses.
 
 main() {
@@ -32,7 +32,7 @@ install_released() {
 
 start_nodes() {
   cd ~ || return
-  (follow operate/production 'openssl req' && follow operate/production '> seal.key')
+  (follow operate/manual-cluster 'openssl req' && follow operate/manual-cluster '> seal.key')
   for node in 2 3; do
     install -d -m 750 -g conclave "/etc/conclave-$node"
     sed -E "$(as_node $node); s/(Directory=conclave)$/\1-$node/" /usr/lib/systemd/system/conclave.service \
@@ -42,9 +42,12 @@ start_nodes() {
     echo "127.0.0.$node conclave-$node.example.com" >>/etc/hosts
   done
   for node in 1 2 3; do
-    follow operate/production 'install -m 640' "$(as_node $node)"
-    example operate/production retry_join | sed -E "$(as_node $node)" >"/etc/$(unit $node)/conclave.hcl"
-    follow operate/production 'enable --now' "$(as_node $node)"
+    follow operate/manual-cluster 'conclave seal.key' "$(as_node $node)"
+    follow operate/manual-cluster 'conclave-1.crt' "$(as_node $node)"
+    # With the page's own certificates. The backups follow in a later step.
+    example operate/manual-cluster retry_join | sed -E "$(as_node $node)"'
+      s/tls_auto .*/tls_cert_file = "api.crt"\n  tls_key_file = "api.key"/; /^backup/,$d' >"/etc/$(unit $node)/conclave.hcl"
+    follow operate/manual-cluster 'enable --now' "$(as_node $node)"
   done
 }
 
@@ -60,18 +63,19 @@ unit() {
 
 initialize() {
   cd ~ || return
-  follow operate/production 'operator init' >init.txt
-  follow operate/production 'the root token' "s/\.\.\./$(sed -n 's/^.*Root Token: *//Ip' init.txt)/"
+  # The previous release has no init token.
+  follow operate/manual-cluster 'operator init' '/api-ca.crt/d; s/^CONCLAVE_TOKEN=.*\) //' >init.txt
+  follow operate/manual-cluster 'the root token' "s/\.\.\./$(sed -n 's/^.*Root Token: *//Ip' init.txt)/"
   declare -p CONCLAVE_ADDR CONCLAVE_CACERT CONCLAVE_TOKEN | sed 's/^declare -x/export/' >variables
   eventually has_voters 3
-  follow operate/production 'operator safeguards'
-  follow operate/production 'secret/test'
+  follow operate/manual-cluster 'operator safeguards'
+  follow operate/manual-cluster 'secret/test'
 }
 
 create_administrator() {
   log_in
-  follow operate/production 'policy write' "s/password=-/password=correct-horse/"
-  follow operate/production 'method=userpass' 's/username=anna/& password=correct-horse/'
+  follow operate/manual-cluster 'policy write' "s/password=-/password=correct-horse/"
+  follow operate/manual-cluster 'method=userpass' 's/username=anna/& password=correct-horse/'
 }
 
 log_in() {
@@ -91,7 +95,9 @@ check_cluster() {
 upgrade() {
   local process version
   process=$(systemctl show -P MainPID conclave)
+  cp /etc/conclave/conclave.hcl ~/before.hcl
   follow operate/install 'apt install'
+  cmp ~/before.hcl /etc/conclave/conclave.hcl
   prints "^$process$" systemctl show -P MainPID conclave
   version=$(conclaved --version)
   for node in 3 2 1; do
@@ -110,7 +116,7 @@ restart() {
 reload() {
   local process
   process=$(systemctl show -P MainPID conclave)
-  follow operate/production 'systemctl reload'
+  follow operate/manual-cluster 'systemctl reload'
   echo 'log_level = "loud"' >/etc/conclave/invalid.hcl
   fails 'failed' systemctl reload conclave
   rm /etc/conclave/invalid.hcl

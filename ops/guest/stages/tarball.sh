@@ -17,11 +17,12 @@ build_tarball() {
 start_node() {
   follow operate/install 'tar -xf'
   fails "sudo -u 'conclave'" sudo conclaved server --config /etc/conclave
-  example operate/production retry_join | sed -n '/^audit/,$p' >/etc/conclave/audit.hcl
-  follow operate/production 'enable --now'
-  conclave operator init -key-shares=1 -key-threshold=1 -format=json >init.json
+  follow operate/manual-cluster 'enable --now'
+  fails init-token-file conclave operator init
+  follow operate/install 'operator init' 's/$/ -key-shares=1 -key-threshold=1 -format=json/' >init.json
   conclave operator unseal "$(jq -r '.unseal_keys_b64[0]' init.json)"
   eventually conclave status
+  eventually compgen -G '/var/backups/conclave/*.snap'
 }
 
 # The driver's process must get as far as connecting, within the unit's restrictions.
@@ -38,7 +39,7 @@ reload() {
   fails 'failed' systemctl reload conclave
   eventually prints '^conclaved: .*audit' journalctl --unit conclave --output cat
   rmdir /var/log/conclave/audit.log
-  follow operate/production 'systemctl reload'
+  follow operate/manual-cluster 'systemctl reload'
   test -f /var/log/conclave/audit.log
 }
 

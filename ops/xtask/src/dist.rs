@@ -94,9 +94,9 @@ fn tarball(root: &Path, output: &Path, version: &str, compress: bool) -> anyhow:
 fn debian(root: &Path, output: &Path, version: &str, compress: bool) -> anyhow::Result<String> {
     let zsh = root.join("usr/share/zsh");
     fs::rename(zsh.join("site-functions"), zsh.join("vendor-completions"))?;
-    write(&root.join("etc/conclave/conclave.hcl"), &source("ops/packaging/conclave.hcl")?)?;
-    write(&root.join("DEBIAN/conffiles"), "/etc/conclave/conclave.hcl\n")?;
-    for name in ["postinst", "prerm"] {
+    // `postinst` copies the configuration once: dpkg would replace an unedited conffile in an upgrade.
+    fs::create_dir_all(root.join("etc/conclave"))?;
+    for name in ["postinst", "prerm", "postrm"] {
         let script = root.join("DEBIAN").join(name);
         write(&script, &source(&format!("ops/packaging/debian/{name}"))?)?;
         fs::set_permissions(script, fs::Permissions::from_mode(0o755))?;
@@ -138,9 +138,11 @@ const COMPLETIONS: [(&str, &str); 3] = [
     ("zsh", "share/zsh/site-functions/_conclave"),
 ];
 
-const FILES: [(&str, &str); 4] = [
+const FILES: [(&str, &str); 5] = [
     ("ops/packaging/conclave.service", "lib/systemd/system/conclave.service"),
     ("ops/packaging/conclave.hcl", "share/doc/conclave/conclave.hcl"),
+    // Minimal systems leave out `share/doc`.
+    ("ops/packaging/conclave.hcl", "share/conclave/conclave.hcl"),
     ("CHANGELOG.md", "share/doc/conclave/CHANGELOG.md"),
     ("LICENSE", "share/doc/conclave/copyright"),
 ];

@@ -18,7 +18,7 @@ pub(crate) fn existing(layout: &Layout) -> anyhow::Result<Option<NodeConfig>> {
     let directory = layout.directory.display();
     match layout.read(MAIN_FILE)?.map(|bytes| system::text::decode(&bytes)) {
         Some(text) if text.contains(SIGNATURE) => return layout.load().map(Some),
-        Some(text) if text != PACKAGED => bail!(
+        Some(text) if !PACKAGED.contains(&text.as_str()) => bail!(
             "{directory} has a {MAIN_FILE} of your own, and setup never overwrites; move it away, \
              choose another --dir, or start the server and run `conclave operator init`"
         ),
@@ -53,8 +53,9 @@ pub(crate) fn write(layout: &Layout, settings: &Settings) -> anyhow::Result<Node
     }
     layout.allow_backups(&settings.backups)?;
     settings.seal.save(layout)?;
-    if layout.read(MAIN_FILE)?.is_some_and(|bytes| bytes == PACKAGED.as_bytes()) {
-        layout.create(EXAMPLE_FILE, PACKAGED.as_bytes())?;
+    let is_packaged = |bytes: &Vec<u8>| PACKAGED.iter().any(|text| text.as_bytes() == bytes);
+    if let Some(example) = layout.read(MAIN_FILE)?.filter(is_packaged) {
+        layout.create(EXAMPLE_FILE, &example)?;
         fs::remove_file(layout.directory.join(MAIN_FILE)).context("cannot rename the example")?;
         eprintln!("Renamed the package's unchanged {MAIN_FILE} to {EXAMPLE_FILE}.");
     }
@@ -65,4 +66,6 @@ pub(crate) fn write(layout: &Layout, settings: &Settings) -> anyhow::Result<Node
 pub(crate) const MAIN_FILE: &str = "conclave.hcl";
 const EXAMPLE_FILE: &str = "conclave.hcl.example";
 const SIGNATURE: &str = "Written by `conclaved setup`";
-const PACKAGED: &str = include_str!("../../../../ops/packaging/conclave.hcl");
+/// The package's example, and that of releases up to 0.3.0, which an upgrade leaves in place.
+const PACKAGED: [&str; 2] =
+    [include_str!("../../../../ops/packaging/conclave.hcl"), include_str!("earlier-example.hcl")];

@@ -4,6 +4,7 @@ mod compose;
 mod image;
 mod kubernetes;
 pub(crate) mod manual;
+mod manual_cluster;
 mod monitoring;
 mod packages;
 mod schedulers;
@@ -12,7 +13,7 @@ mod vault_metrics;
 use std::path::Path;
 
 use conclave_e2e::{Api, repository, run};
-use conclave_testkit::{free_ports, program};
+use conclave_testkit::{free_ports, program, wait_until};
 use serde_json::Value;
 
 /// A file of the repository.
@@ -49,4 +50,33 @@ pub(crate) fn wait_for_members(api: &Api, voters: usize, replicas: usize) {
         let voting = members.iter().filter(|member| member["voter"] == true).count();
         voting == voters && members.len() == voters + replicas
     });
+}
+
+/// Waits until the hourly and the daily schedule have each stored a backup, and checks the audit log.
+fn wait_for_backups_and_audit(backups: &Path, logs: &Path) {
+    wait_until("both schedules to store a backup", || {
+        let files = std::fs::read_dir(backups).into_iter().flatten().flatten();
+        files.filter(|file| file.path().extension().is_some_and(|it| it == "snap")).count() >= 2
+    });
+    assert!(std::fs::read_to_string(logs.join("audit.log")).unwrap().contains("sys/init"));
+}
+
+#[test]
+fn every_deployment_has_the_backups_and_the_audit_log_of_setup() {
+    let settings = |path: &str| {
+        let keys = ["rotate_", "interval", "retain", "thin_out"];
+        let text = source(path);
+        let lines = text.lines().map(|line| line.replace(' ', ""));
+        Vec::from_iter(lines.filter(|line| keys.iter().any(|key| line.starts_with(key))))
+    };
+    let expected = settings("node/server/setup/src/conclave.hcl.in");
+    assert!(expected.len() >= 6, "{expected:?}");
+    for path in [
+        "ops/packaging/conclave.hcl",
+        "ops/docker/complete.hcl",
+        "ops/helm/conclave/templates/config.yaml",
+        "docs/operate/manual-cluster.md",
+    ] {
+        assert_eq!(settings(path), expected, "{path}");
+    }
 }

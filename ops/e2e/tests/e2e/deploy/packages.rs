@@ -6,11 +6,12 @@ use std::process::Command;
 
 use conclave_e2e::{built, repository, run};
 use conclave_testkit::{Service, drop_privileges, program};
+use serde_json::Value;
 
-use crate::deploy::{reserved_port, source};
+use crate::deploy::{reserved_port, source, wait_for_backups_and_audit};
 
 #[test]
-#[ignore = "needs dpkg-deb, systemd-analyze"]
+#[ignore = "needs dpkg-deb, systemd-analyze, unshare"]
 fn the_packages_run_outside_the_checkout() {
     let directory = tempfile::tempdir().unwrap();
     let root = directory.path();
@@ -40,18 +41,30 @@ fn the_packages_run_outside_the_checkout() {
         assert!(notices.contains(notice), "the notices lack {notice}");
     }
     check_unit(&root.join("tar"));
+    let mut dpkg = Command::new(program("unshare"));
+    dpkg.args(["--map-root-user", "--mount", "--net", "sh", "-ec", include_str!("dpkg.sh"), "sh"]);
+    run(dpkg.arg(repository("node/server/setup/src/earlier-example.hcl")).current_dir(root));
 
     let port = reserved_port();
     let addresses = format!("{port}\"\\ncluster_address = \"127.0.0.1:{}", reserved_port());
-    shell(&format!("sed -i 's/8200/{addresses}/; s,/var/lib,..,' deb/etc/conclave/conclave.hcl"));
+    shell(&format!(
+        "mkdir -p var/log/conclave; sed 's/8200/{addresses}/; s,/var/,../../../var/,' \
+         deb/usr/share/conclave/conclave.hcl >deb/etc/conclave/conclave.hcl"
+    ));
     fs::write(root.join("deb/etc/conclave/pid.hcl"), "pid_file = \"../../../pid\"").unwrap();
     let mut server = Command::new(root.join("deb/usr/bin/conclaved"));
     server.args(["server", "--config", "deb/etc/conclave"]).current_dir(root).env_clear();
     let _server = Service::start(drop_privileges(&mut server), port, &root.join("log"));
     let flags = format!("-address=https://127.0.0.1:{port} -tls-skip-verify");
-    shell(&format!(
-        "export HOME=$PWD; tar/bin/conclave operator init {flags}; tar/bin/conclave status {flags}"
-    ));
+    let cli = |command: &str| shell(&format!("HOME=$PWD tar/bin/conclave {command}"));
+    assert!(cli(&format!("operator init {flags} 2>&1 || true")).contains("-init-token-file"));
+    let token_file = "-init-token-file=var/lib/conclave/.init-token";
+    let created: Value =
+        cli(&format!("operator init {flags} {token_file} -format=json")).parse().unwrap();
+    cli(&format!("status {flags}"));
+    let read = format!("read {flags} -token={} -field=enabled", created["root_token"]);
+    assert_eq!(cli(&format!("{read} sys/config/safeguards")), "true");
+    wait_for_backups_and_audit(&root.join("var/backups/conclave"), &root.join("var/log/conclave"));
 
     // `systemctl reload` runs these commands, and fails if one does.
     let unit = source("ops/packaging/conclave.service");

@@ -83,7 +83,9 @@ fn an_uninitialized_node_names_setup_which_takes_over_from_the_packaged_example(
     let example = fs::read_to_string(repository("ops/packaging/conclave.hcl")).unwrap();
     let moved = example.replace("8200", &machine.port.to_string());
     fs::create_dir(machine.path("")).unwrap();
-    fs::write(machine.path("conclave.hcl"), moved.replace("/var/lib/conclave", "data")).unwrap();
+    let moved = moved.replace("/var/lib/conclave", "data").replace("/var/log/conclave", ".");
+    fs::write(machine.path("conclave.hcl"), moved.replace("/var/backups/conclave", "backups"))
+        .unwrap();
     let server = machine.start();
     let console = format!("https://127.0.0.1:{}/ui/", machine.port);
     let page = run(Command::new(program("curl")).args(["-sSk", "--noproxy", "*", &console]));
@@ -98,6 +100,31 @@ fn an_uninitialized_node_names_setup_which_takes_over_from_the_packaged_example(
     drop(server);
     assert_eq!(machine.set_up("--admin anna")["changed"], true);
     assert_eq!(fs::read_to_string(machine.path("conclave.hcl.example")).unwrap(), example);
+}
+
+#[test]
+fn setup_takes_over_from_the_example_that_an_upgrade_has_kept() {
+    let machine = Machine::new();
+    fs::create_dir(machine.path("")).unwrap();
+    let example = repository("node/server/setup/src/earlier-example.hcl");
+    fs::copy(example, machine.path("conclave.hcl")).unwrap();
+    machine.set_up("--admin anna");
+    assert!(machine.path("conclave.hcl.example").exists());
+}
+
+#[test]
+fn a_node_that_lost_its_data_needs_the_init_token_and_respects_its_cluster_id() {
+    let machine = Machine::new();
+    machine.set_up("--admin anna");
+    fs::remove_dir_all(machine.path("data")).unwrap();
+    let id = "cluster_id = \"0b5e1a52-7c1d-4f0e-9a39-5d1c8f6e2b47\"";
+    fs::write(machine.path("id.hcl"), id).unwrap();
+    fails(machine.setup("--admin anna"), "`cluster_id` names one");
+
+    let _server = machine.start();
+    let address = format!("-address=https://127.0.0.1:{}", machine.port);
+    let init = machine.conclave(&format!("operator init -new-cluster -tls-skip-verify {address}"));
+    fails(init, "-init-token-file");
 }
 
 #[test]

@@ -41,11 +41,11 @@ fn strict_clients_accept_a_development_cluster() {
 
 #[test]
 #[ignore = "needs certutil, chromium, go, openssl, python3.13"]
-fn strict_clients_accept_the_recipe_of_the_production_guide() {
+fn strict_clients_accept_the_recipe_of_the_manual_setup() {
     let directory = tempfile::tempdir().unwrap();
     let keys = json!({"tls_cert_file": "conclave-1.crt", "tls_key_file": "conclave-1.key"});
     let mut node = tls_node(directory.path(), "a", keys, "ca.crt");
-    let page = fs::read_to_string(repository("docs/operate/production.md")).unwrap();
+    let page = fs::read_to_string(repository("docs/operate/manual-cluster.md")).unwrap();
     let mut examples = page.split("```").filter_map(|block| block.strip_prefix("sh\n"));
     let recipe = examples.find(|example| example.contains("openssl req")).unwrap();
     program("openssl");

@@ -15,7 +15,7 @@ COPY --from=build /rootfs /
 ENV PATH=/bin HOME=/home/vault CONCLAVE_DEV_ADDR_FILE=/dev/shm/conclave-dev-address
 # `setup` keeps the configuration and everything else in the data volume.
 ENV CONCLAVE_IMAGE_SERVER_DIR=/vault/file/server
-RUN mkdir -p /tmp /home/vault /vault/config /vault/data /vault/file /vault/logs \
+RUN mkdir -p /tmp /home/vault /vault/backups /vault/config /vault/data /vault/file /vault/logs \
     && chmod 1777 /tmp && chown -R 100:1000 /home/vault /vault && chmod -R g+w /vault
 USER 100:1000
 VOLUME ["/vault/file", "/vault/logs"]

@@ -22,11 +22,17 @@ x-environment: &environment
   ADMIN_PASSWORD: ${ADMIN_PASSWORD:?set it to the first password of the user admin}
   CONCLAVE_ADDR: http://127.0.0.1:8200
 
+x-volumes:
+  # All nodes share it, so it has every leader's backups, and shows that a cluster has existed.
+  - &backups backups:/vault/backups
+  - &config ./conclave.hcl:/vault/config/conclave.hcl:ro
+  - &profile ./${CLUSTER_PROFILE:-minimal}.hcl:/vault/config/cluster-profile.hcl:ro
+
 services:
   conclave-1:
     <<: *node
     ports: ["127.0.0.1:8200:8200"]
-    volumes: ["data-1:/vault/file", "logs-1:/vault/logs", "./conclave.hcl:/vault/config/conclave.hcl:ro"]
+    volumes: ["data-1:/vault/file", "logs-1:/vault/logs", *backups, *config, *profile]
     environment:
       <<: *environment
       CONCLAVE_RAFT_NODE_ID: conclave-1
@@ -35,7 +41,7 @@ services:
   conclave-2:
     <<: *node
     ports: ["127.0.0.1:8210:8200"]
-    volumes: ["data-2:/vault/file", "logs-2:/vault/logs", "./conclave.hcl:/vault/config/conclave.hcl:ro"]
+    volumes: ["data-2:/vault/file", "logs-2:/vault/logs", *backups, *config, *profile]
     environment:
       <<: *environment
       CONCLAVE_RAFT_NODE_ID: conclave-2
@@ -44,7 +50,7 @@ services:
   conclave-3:
     <<: *node
     ports: ["127.0.0.1:8220:8200"]
-    volumes: ["data-3:/vault/file", "logs-3:/vault/logs", "./conclave.hcl:/vault/config/conclave.hcl:ro"]
+    volumes: ["data-3:/vault/file", "logs-3:/vault/logs", *backups, *config, *profile]
     environment:
       <<: *environment
       CONCLAVE_RAFT_NODE_ID: conclave-3
@@ -52,6 +58,7 @@ services:
       CONCLAVE_CLUSTER_ADDR: https://conclave-3:8201
 
 volumes:
+  backups:
   data-1:
   data-2:
   data-3:

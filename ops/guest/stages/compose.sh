@@ -28,6 +28,8 @@ start_nodes() {
   follow operate/docker 'openssl rand' 's/username=admin/& password=$(sed -n s,^ADMIN_PASSWORD=,,p .env)/'
   eventually has_voters 3
   conclave kv put secret/test value=hello
+  eventually prints '\.snap$' docker compose exec -T conclave-2 ls /vault/backups
+  docker compose exec -T conclave-1 test -s /vault/logs/audit.log
   docker compose exec -T conclave-1 touch /vault/logs/kept
 }
 

@@ -58,7 +58,7 @@ add_node() {
   # Certificates and tokens come from the host, whose clock the guest's would fall behind.
   while sleep 3; do date +@%s; done | remote xargs -n 1 date --set >/dev/null &
   guest start_kubelet "$HOST"
-  for number in 0 1 2 3 4; do
+  for number in {0..14}; do
     kubectl create -f - <<YAML
 apiVersion: v1
 kind: PersistentVolume
@@ -77,7 +77,7 @@ YAML
 
 # Runs in the guest.
 start_kubelet() {
-  mkdir -p /volumes/{0..4}
+  mkdir -p /volumes/{0..14}
   systemctl start containerd
   for image in idle conclave; do
     ctr --namespace k8s.io images import "$image.tar"

@@ -35,6 +35,8 @@ log_in() {
   follow operate/kubernetes 'recovery/init'
   cd "$REPOSITORY" || return
   kubectl -n conclave exec conclave-0 -- conclave status
+  eventually prints '\.snap$' kubectl -n conclave exec conclave-0 -- ls /vault/local/backups
+  prints . kubectl -n conclave get configmap conclave-cluster -o 'jsonpath={.data.cluster_id}'
   use_service
 }
 

@@ -6,6 +6,20 @@ image:
   pullPolicy: IfNotPresent
   pullSecrets: []
 
+# `complete` adds scheduled backups and an audit log, each on its own volume, the safeguards and an init token.
+# `minimal` has none of these. If empty, `helm install` selects `complete` for a new cluster, and an existing one keeps its profile.
+# `helm template` and Argo CD cannot tell the two apart, and select `minimal`: with them, always set this.
+profile: ""
+# In the profile `complete`, each node's volume for 24 hourly and 30 daily backups. They thin out if it is full.
+backups:
+  size: 10Gi
+  # Defaults to server.storage.className, like the next.
+  className: ""
+# In the profile `complete`, each node's volume for the last gigabyte of its audit log.
+audit:
+  size: 2Gi
+  className: ""
+
 # Voting nodes: 1, 3, 5 or 7. The cluster follows any change of this value or the next.
 voters: 3
 # Nodes that serve reads and never vote.
@@ -36,15 +50,20 @@ tls:
 # If this is disabled, run `conclave operator init` in the first pod.
 initialize:
   enabled: true
-  # Turn on the safer defaults of docs/operate/safeguards.md. Recommended for a new cluster.
-  safeguards: false
+  # Whether a new cluster has the safer defaults of docs/operate/safeguards.md. If null, it has them in the profile `complete`.
+  safeguards: null
+  # Creates one recovery share for each PGP public key, given in base64. Without keys, create the shares after the first login.
+  recoveryShares:
+    pgpKeys: []
+    # Defaults to more than half.
+    threshold: null
   # More `request` blocks in HCL.
   extraRequests: ""
 
 server:
   # Set to "[::]" if pods have IPv6 addresses. It also applies to the injector.
   listenHost: 0.0.0.0
-  # More configuration in HCL, such as `audit` and `backup` blocks.
+  # More configuration in HCL, such as a `backup` block for a bucket.
   extraConfig: ""
   extraEnv: []
   extraInitContainers: []

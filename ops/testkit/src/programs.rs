@@ -28,6 +28,7 @@ const PROGRAMS: &[(&[&str], Package)] = &[
     (&["gpg", "gpgconf"], Package::Debian("gnupg")),
     (&["openssl"], Package::Debian("openssl")),
     (&["expect"], Package::Debian("expect")),
+    (&["git"], Package::Debian("git")),
     (&["jq"], Package::Debian("jq")),
     (&["osslsigncode"], Package::Debian("osslsigncode")),
     (&["rsyslogd"], Package::Debian("rsyslog")),

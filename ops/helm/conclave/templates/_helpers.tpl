@@ -71,3 +71,45 @@ tls.crt: {{ b64enc $leaf.Cert }}
 tls.key: {{ b64enc $leaf.Key }}
 {{- end }}
 {{- end }}
+
+{{/*
+The profile, `complete` or `minimal`. It decides a StatefulSet's volume claims, which cannot change, so
+it follows what exists. Without access to the cluster, every render looks like an installation, and
+only the value can say that it is one.
+*/}}
+{{- define "conclave.profile" -}}
+{{- $name := include "conclave.name" . -}}
+{{- $namespace := .Release.Namespace -}}
+{{- $chosen := .Values.profile | default "" | toString -}}
+{{- if not (has $chosen (list "" "complete" "minimal")) -}}
+  {{- fail "profile must be complete, minimal or empty" -}}
+{{- end -}}
+{{- $set := lookup "apps/v1" "StatefulSet" $namespace $name -}}
+{{- if $set -}}
+  {{- $current := "minimal" -}}
+  {{- range $set.spec.volumeClaimTemplates -}}
+    {{- if eq .metadata.name "local-backups" }}{{ $current = "complete" }}{{ end -}}
+  {{- end -}}
+  {{- if and $chosen (ne $chosen $current) -}}
+    {{- fail (printf "this release has the profile %s, and a StatefulSet's volumes cannot change; first run `kubectl -n %s delete statefulset %s %s-replica --cascade=orphan`, which keeps the pods and their data" $current $namespace $name $name) -}}
+  {{- end -}}
+  {{- $current -}}
+{{- else if $chosen -}}
+  {{- $chosen -}}
+{{- else if lookup "v1" "PersistentVolumeClaim" $namespace (printf "local-backups-%s-0" $name) -}}
+  complete
+{{- else if lookup "v1" "PersistentVolumeClaim" $namespace (printf "data-%s-0" $name) -}}
+  minimal
+{{- else if and .Release.IsInstall (lookup "v1" "Namespace" "" "default") -}}
+  complete
+{{- else -}}
+  minimal
+{{- end -}}
+{{- end }}
+
+{{/* The nodes' `init_token_file`. It is empty where `operator init` has worked without a token. */}}
+{{- define "conclave.initTokenFile" -}}
+{{- if or .Values.initialize.enabled (eq (include "conclave.profile" .) "complete") -}}
+/home/vault/init-token
+{{- end -}}
+{{- end }}

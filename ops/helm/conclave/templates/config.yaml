@@ -2,12 +2,24 @@
 {{- if not (has (int .Values.voters) (list 1 3 5 7)) }}
 {{- fail "voters must be 1, 3, 5 or 7" }}
 {{- end }}
+{{- $isComplete := eq (include "conclave.profile" .) "complete" }}
+{{- $safeguards := kindIs "invalid" .Values.initialize.safeguards | ternary $isComplete .Values.initialize.safeguards }}
+{{- $shares := .Values.initialize.recoveryShares | default dict }}
+{{- if and $shares.pgpKeys (not .Values.initialize.enabled) }}
+{{- fail "initialize.recoveryShares needs initialize.enabled" }}
+{{- end }}
 apiVersion: v1
 kind: ConfigMap
 metadata: {{- include "conclave.metadata" (list . "") | nindent 2 }}
 data:
   conclave.hcl: |
     cluster_name = "{{ $name }}"
+    {{- with include "conclave.initTokenFile" . }}
+    init_token_file = "{{ . }}"
+    {{- end }}
+    {{- if and $safeguards (not .Values.initialize.enabled) }}
+    init_safeguards = true
+    {{- end }}
 
     listener "tcp" {
       address         = "{{ .Values.server.listenHost }}:8200"
@@ -38,10 +50,37 @@ data:
       {{- end }}
     }
     {{ .Values.seal.config | default `seal "static" { key_file = "/vault/seal/key" }` | nindent 4 }}
+    {{- if $isComplete }}
+
+    audit "file" "local-volume" {
+      options {
+        file_path        = "/vault/local/audit/audit.log"
+        rotate_bytes     = 100000000
+        rotate_max_files = 9
+        rotate_min_age   = "7d"
+      }
+    }
+
+    backup "local-hourly" {
+      interval     = "1h"
+      retain       = 24
+      thin_out     = true
+      storage_type = "local"
+      path_prefix  = "/vault/local/backups"
+    }
+
+    backup "local-daily" {
+      interval     = "24h"
+      retain       = 30
+      thin_out     = true
+      storage_type = "local"
+      path_prefix  = "/vault/local/backups"
+    }
+    {{- end }}
     {{- if .Values.initialize.enabled }}
 
     initialize "chart" {
-      {{- if .Values.initialize.safeguards }}
+      {{- if $safeguards }}
       request "safeguards" {
         operation = "update"
         path      = "sys/config/safeguards"
@@ -81,6 +120,18 @@ data:
         path      = "sys/mounts/secret"
         data      = { type = "kv-v2" }
       }
+      {{- with $shares.pgpKeys }}
+      request "recovery_shares" {
+        operation = "update"
+        path      = "sys/rotate/recovery/init"
+        data = {
+          secret_shares    = {{ len . }}
+          secret_threshold = {{ $shares.threshold | default (add1 (div (len .) 2)) | int }}
+          pgp_keys         = [{{ range . }}{{ nospace . | quote }}, {{ end }}]
+          backup           = true
+        }
+      }
+      {{- end }}
       {{- .Values.initialize.extraRequests | nindent 4 }}
     }
     {{- end }}

@@ -1,6 +1,12 @@
 {{- $name := include "conclave.name" . }}
 {{- $server := .Values.server }}
 {{- $topology := .Values.topology | default dict }}
+{{- $claims := dict }}
+{{- if eq (include "conclave.profile" .) "complete" }}
+{{- /* `--reuse-values` of an older release lacks these defaults. */}}
+{{- $claims = dict "audit" (merge dict (.Values.audit | default dict) (dict "size" "2Gi")) "backups" (merge dict (.Values.backups | default dict) (dict "size" "10Gi")) }}
+{{- end }}
+{{- $initTokenFile := include "conclave.initTokenFile" . }}
 {{- $resources := deepCopy ($server.resources | default dict) }}
 {{- /* A default limit in values.yaml would be invalid beside a larger request. */}}
 {{- if eq (dig "requests" "memory" "" $resources | toString) "256Mi" }}
@@ -85,7 +91,13 @@ spec:
               valueFrom: { fieldRef: { fieldPath: "metadata.labels['topology.kubernetes.io/zone']" } }
             {{- end }}
             - { name: CONCLAVE_STATEFUL_SETS, value: "{{ $name }},{{ $name }}-replica" }
+            {{- if $initTokenFile }}
+            - { name: CONCLAVE_CLUSTER_RECORD, value: {{ $name }}-cluster }
+            {{- end }}
             # For `kubectl exec`.
+            {{- with $initTokenFile }}
+            - { name: CONCLAVE_INIT_TOKEN_FILE, value: {{ . }} }
+            {{- end }}
             - { name: CONCLAVE_ADDR, value: $(CONCLAVE_API_ADDR) }
             - { name: CONCLAVE_CACERT, value: /vault/tls/ca.crt }
             - { name: HOME, value: /home/vault }
@@ -118,6 +130,9 @@ spec:
           resources: {{ toJson $resources }}
           volumeMounts:
             - { name: data, mountPath: /vault/data }
+            {{- range $use, $_ := $claims }}
+            - { name: local-{{ $use }}, mountPath: /vault/local/{{ $use }} }
+            {{- end }}
             - { name: config, mountPath: /vault/config }
             - { name: tls, mountPath: /vault/tls }
             - { name: tmp, mountPath: /vault/tmp }
@@ -143,6 +158,15 @@ spec:
         {{- with $server.storage.className }}
         storageClassName: {{ . }}
         {{- end }}
+    {{- range $use, $claim := $claims }}
+    - metadata: { name: local-{{ $use }} }
+      spec:
+        accessModes: [ReadWriteOnce]
+        resources: { requests: { storage: {{ $claim.size }} } }
+        {{- with $claim.className | default $server.storage.className }}
+        storageClassName: {{ . }}
+        {{- end }}
+    {{- end }}
 {{- if gt (int $count) 1 }}
 ---
 apiVersion: policy/v1

@@ -26,8 +26,8 @@ pub(super) struct Release {
 const NODES: [&str; 4] = ["conclave-0", "conclave-1", "conclave-2", "conclave-replica-0"];
 
 impl Release {
-    pub(super) fn install(kube: ApiServer) -> Self {
-        install_and_upgrade(&kube);
+    pub(super) fn install(kube: ApiServer, more_values: &[&str]) -> Self {
+        install_and_upgrade(&kube, more_values);
         let objects = ["statefulsets", "deployments"].map(|kind| create_pods(&kube, kind)).concat();
         let kubelet = Kubelet::new(ports(&kube));
         let pods = Vec::from_iter(objects.iter().map(|pod| kubelet.pod(&kube, pod.clone())));
@@ -57,11 +57,16 @@ impl Release {
     /// Runs a page's examples as an administrator.
     #[track_caller]
     pub(super) fn follow(&self, page: &str) {
+        manual::run(page, self.shell());
+    }
+
+    /// A shell in which the CLI is logged in as an administrator.
+    pub(super) fn shell(&self) -> Command {
         let mut shell = Command::new("/bin/sh");
         shell.env_clear().env("PATH", built("")).env("CONCLAVE_TOKEN", &self.admin_token);
         shell.env("CONCLAVE_ADDR", &self.admin.address);
         shell.env("CONCLAVE_CACERT", self.kube.file("conclave.crt"));
-        manual::run(page, shell);
+        shell
     }
 
     /// A client with the token of a login.
@@ -73,7 +78,7 @@ impl Release {
     }
 }
 
-fn install_and_upgrade(kube: &ApiServer) {
+fn install_and_upgrade(kube: &ApiServer, more_values: &[&str]) {
     let labels = json!({"pod-security.kubernetes.io/enforce": "restricted"});
     kube.create("/api/v1/namespaces", json!({"metadata": {"name": "conclave", "labels": labels}}));
     kube.create_account("conclave", "default");
@@ -114,6 +119,7 @@ fn install_and_upgrade(kube: &ApiServer) {
     run(kube.helm().args(["uninstall", "conclave", "--namespace=conclave"]));
     let reinstalled = apply("install", &[]);
     assert!(reinstalled[..2] == [seal, tls], "a reinstallation keeps the seal key and the CA");
+    let values = [&values, more_values].concat();
     assert!(reinstalled == apply("upgrade", &values), "an upgrade keeps all keys");
 }
 
@@ -153,7 +159,11 @@ fn create_pods(kube: &ApiServer, kind: &str) -> Vec<Value> {
 fn ports(kube: &ApiServer) -> BTreeMap<String, u16> {
     let listeners = NODES.iter().flat_map(|node| [8200, 8201, 9102].map(|p| format!("{node}:{p}")));
     let listeners = listeners.chain(["conclave-injector-0:8080".into()]);
-    let mut ports = BTreeMap::from_iter(listeners.map(|address| (address, reserved_port())));
+    let listeners = Vec::from_iter(listeners);
+    // As in Kubernetes, the first pod has the address that sorts first, and so initializes.
+    let mut free = Vec::from_iter(listeners.iter().map(|_| reserved_port()));
+    free.sort_unstable();
+    let mut ports = BTreeMap::from_iter(listeners.into_iter().zip(free));
     ports.insert("conclave.conclave.svc:8200".into(), ports["conclave-1:8200"]);
     ports.insert("kubernetes.default.svc".into(), kube.port);
     ports

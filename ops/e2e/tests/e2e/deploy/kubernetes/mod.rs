@@ -6,7 +6,9 @@ mod chart;
 mod engine;
 mod injector;
 mod login;
+mod lost_volumes;
 mod operators;
+mod profiles;
 mod scaling;
 
 use conclave_testkit::ApiServer;
@@ -25,7 +27,8 @@ fn the_chart_serves_logins_tokens_pods_and_operators() {
         );
         kube.create_account(name, "default");
     }
-    let mut release = Release::install(kube);
+    let mut release = Release::install(kube, &[]);
+    profiles::a_new_release_is_complete(&release);
 
     login::each_namespace_reads_only_its_own_secrets(&release);
     login::roles_bind_names_namespaces_and_labels(&release);

@@ -171,4 +171,4 @@ fn files_in(path: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     [(path.to_owned(), used.concat())].into()
 }
 
-const DIRECTORY: &str = "Anna's server";
+pub(super) const DIRECTORY: &str = "Anna's server";

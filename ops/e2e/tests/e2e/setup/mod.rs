@@ -7,4 +7,5 @@ mod guide;
 mod interrupted;
 mod joining;
 mod machine;
+mod production;
 mod recovery;

@@ -17,6 +17,11 @@ pub struct TlsStatus {
     pub ca_fingerprint: Option<String>,
     /// The root of the node's chain, in PEM. A public CA's root is usually not in the chain.
     pub ca_certificate: Option<String>,
+    /// While the cluster's CA is being replaced, that root and the other CA, in PEM. Trust both.
+    pub ca_bundle: Option<String>,
+    /// The SHA-256 of the cluster's earlier CAs, which should no longer be trusted.
+    #[serde(default)]
+    pub retired_ca_fingerprints: Vec<String>,
     /// What needs an operator's attention, such as a coming expiry.
     pub warnings: Vec<String>,
 }
@@ -35,7 +40,8 @@ impl Client {
     }
 
     /// Downloads the CA certificate that has this SHA-256 fingerprint, checks that it verifies the
-    /// server, and returns it in PEM. No token, header or namespace is sent.
+    /// server, and returns it in PEM. While that CA is replacing another, or is being replaced, both
+    /// are returned. No token, header or namespace is sent.
     pub async fn fetch_ca(&self, fingerprint: &str) -> Result<String, Error> {
         let refuse = |message: &str| Error::Config { message: message.to_owned() };
         let fingerprint = Fingerprint::parse(fingerprint)
@@ -43,7 +49,8 @@ impl Client {
         if self.addresses().iter().any(Address::is_plain) {
             return Err(refuse("a CA fingerprint needs an https:// address"));
         }
-        let offered = self.anonymous_status(None).await?.ca_certificate.unwrap_or_default();
+        let offered = self.anonymous_status(None).await?;
+        let offered = offered.ca_bundle.or(offered.ca_certificate).unwrap_or_default();
         let pem = fingerprint.select(&offered).ok_or_else(|| {
             refuse(
                 "the server's CA does not match the fingerprint, so no secret was sent; check the \
@@ -56,7 +63,11 @@ impl Client {
                  was sent; if a proxy presents its own certificate, specify the proxy's CA with \
                  CONCLAVE_CACERT or the CLI's -ca-cert",
             )),
-            verified => verified.map(|_| pem),
+            verified => {
+                // A proxy's CA says nothing about the CAs of the nodes behind it.
+                let bundle = verified?.ca_bundle.filter(|it| fingerprint.select(it).is_some());
+                Ok(bundle.unwrap_or(pem))
+            }
         }
     }
 

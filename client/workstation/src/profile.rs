@@ -34,6 +34,8 @@ pub struct Profile {
     pub cluster_id: String,
     /// Defaults for the TLS variables, by names such as `CACERT`.
     pub tls: BTreeMap<String, String>,
+    /// When the server was last asked whether its CA is being replaced, in Unix seconds.
+    pub ca_checked: u64,
     /// Empty for the root namespace.
     pub namespace: String,
     /// The defaults of the next login.

@@ -14,6 +14,7 @@ impl Context {
     pub(super) async fn reachable_config(&self, token: Option<String>) -> Result<Config, Failure> {
         let mut config = self.config(token)?;
         config.addresses = Box::pin(self.find_member()).await.unwrap_or(config.addresses);
+        Box::pin(self.follow_ca_replacement(&config.addresses)).await;
         Ok(config)
     }
 
@@ -74,4 +75,4 @@ impl Context {
     }
 }
 
-const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
+pub(super) const PROBE_TIMEOUT: Duration = Duration::from_secs(2);

@@ -3,6 +3,7 @@
 //! `connection` turns them into the SDK's configuration, and `clients` creates the clients that
 //! commands use.
 
+mod ca_replacement;
 mod clients;
 mod connection;
 mod consistency;

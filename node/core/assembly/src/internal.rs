@@ -1,7 +1,9 @@
 //! Items for the other crates of this workspace. They are outside the compatibility promise.
 
 pub use conclave_kernel::internal::clock;
+pub use conclave_kernel::internal::{CaStep, api_ca};
 pub use conclave_kernel::internal::{ancestry, lineage, safeguards};
+pub use conclave_kernel::{cluster_secrets, transaction::update};
 pub use conclave_sys_api::internal::{Recoverability, RecoverabilityHost};
 pub use conclave_sys_api::internal::{is_rekey_update, keep_cluster_response, parse_fetch};
 

@@ -2,6 +2,7 @@
 
 pub use conclave_audit_devices::internal as audit_anchors;
 pub use conclave_records::internal::ancestry::{self, Ancestry};
+pub use conclave_records::internal::api_ca;
 pub use conclave_records::internal::clock;
 pub use conclave_records::internal::namespace_rekey_response;
 pub use conclave_records::internal::{lineage, safeguards};
@@ -11,6 +12,7 @@ pub use crate::endpoint::typed::{Data, data_of, typed};
 pub use crate::engine_host::failing::{FailingJob, visit_job_failures};
 pub use crate::engine_host::trial::admit_new_key;
 pub use crate::leases::failing::failing_revocations;
+pub use crate::operator::ca_step::CaStep;
 pub use crate::set_back::{set_time_back, tend_clock};
 
 /// The version in `sys/health` and `sys/seal-status`. Vault's clients enable features by it, so it

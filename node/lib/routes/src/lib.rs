@@ -27,6 +27,7 @@ pub mod restore;
 pub mod safeguards;
 pub mod status;
 pub mod sync;
+pub mod tls_ca;
 pub mod trash;
 
 mod response_data;

@@ -6,8 +6,8 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use rcgen::{
-    BasicConstraints, ExtendedKeyUsagePurpose, GeneralSubtree, IsCa, Issuer, KeyPair,
-    KeyUsagePurpose, NameConstraints, PKCS_ECDSA_P256_SHA256,
+    BasicConstraints, CertificateParams, ExtendedKeyUsagePurpose, GeneralSubtree, IsCa, Issuer,
+    KeyPair, KeyUsagePurpose, NameConstraints, PKCS_ECDSA_P256_SHA256,
 };
 use rustls::pki_types::PrivatePkcs8KeyDer;
 use rustls::pki_types::pem::PemObject as _;
@@ -30,17 +30,7 @@ impl ApiCa {
     /// [`TlsError::Make`] if the key generator fails.
     pub fn make(hosts: &[String], domains: &[String]) -> Result<Self, TlsError> {
         let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
-        // Trust stores find a CA by its subject, so each has its own.
-        let id = hex::encode(&key.public_key_raw()[1..5]);
-        let mut params = authority::long_lived(&format!("Conclave API CA {id}"))?;
-        params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
-        params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-        params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
-        let permitted = permitted_domains(hosts, domains).into_iter();
-        params.name_constraints = Some(NameConstraints {
-            permitted_subtrees: permitted.map(GeneralSubtree::DnsName).collect(),
-            excluded_subtrees: Vec::new(),
-        });
+        let params = ca_params(&key, permitted_domains(hosts, domains))?;
         Self::from_stored(with_key(&params.self_signed(&key)?.pem(), &key))
     }
 
@@ -64,23 +54,62 @@ impl ApiCa {
         &self.certificate
     }
 
-    /// Issues a certificate for a new key. Returns it, the CA certificate and that key, in PEM.
+    /// The domains for which it may issue.
+    pub(crate) fn domains(&self) -> &[String] {
+        &self.certificate.domains
+    }
+
+    /// Issues a second certificate for the name and the key of `successor`, in PEM.
+    pub(crate) fn cross_sign(&self, successor: &Self) -> Result<String, TlsError> {
+        let key = successor.key()?;
+        let mut params = ca_params(&key, successor.domains().iter().cloned())?;
+        params.use_authority_key_identifier_extension = true;
+        Ok(params.signed_by(&key, &self.issuer()?)?.pem())
+    }
+
+    /// Issues a certificate for a new key. Returns it, `cross_signed`, the CA certificate and that
+    /// key, in PEM.
     pub(crate) fn issue(
         &self,
         names: &[String],
         validity_s: &RangeInclusive<u64>,
+        cross_signed: &str,
     ) -> Result<Zeroizing<Vec<u8>>, TlsError> {
-        let own_key = PrivatePkcs8KeyDer::from_pem_slice(&self.stored).map(Zeroizing::new);
-        let own_key = own_key.map_err(|_| TlsError::Make("the CA has no key".into()))?;
-        let own_key = authority::key_pair(own_key.secret_pkcs8_der())?;
-        let issuer = Issuer::from_ca_cert_pem(&self.certificate.pem, own_key)?;
         let time = |unix_s: u64| rcgen::date_time_ymd(1970, 1, 1) + Duration::from_secs(unix_s);
         let mut params = dev::server_params(names)?;
         (params.not_before, params.not_after) =
             (time(*validity_s.start()), time(*validity_s.end()));
         let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
-        Ok(with_key(&(params.signed_by(&key, &issuer)?.pem() + &self.certificate.pem), &key))
+        let leaf = params.signed_by(&key, &self.issuer()?)?.pem();
+        Ok(with_key(&(leaf + cross_signed + &self.certificate.pem), &key))
     }
+
+    fn issuer(&self) -> Result<Issuer<'static, KeyPair>, TlsError> {
+        Ok(Issuer::from_ca_cert_pem(&self.certificate.pem, self.key()?)?)
+    }
+
+    fn key(&self) -> Result<KeyPair, TlsError> {
+        let key = PrivatePkcs8KeyDer::from_pem_slice(&self.stored).map(Zeroizing::new);
+        let key = key.map_err(|_| TlsError::Make("the CA has no key".into()))?;
+        authority::key_pair(key.secret_pkcs8_der())
+    }
+}
+
+fn ca_params(
+    key: &KeyPair,
+    domains: impl IntoIterator<Item = String>,
+) -> Result<CertificateParams, TlsError> {
+    // Trust stores find a CA by its subject, so each has its own.
+    let id = hex::encode(&key.public_key_raw()[1..5]);
+    let mut params = authority::long_lived(&format!("Conclave API CA {id}"))?;
+    params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
+    params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
+    params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
+    params.name_constraints = Some(NameConstraints {
+        permitted_subtrees: domains.into_iter().map(GeneralSubtree::DnsName).collect(),
+        excluded_subtrees: Vec::new(),
+    });
+    Ok(params)
 }
 
 fn permitted_domains(hosts: &[String], domains: &[String]) -> BTreeSet<String> {

@@ -34,7 +34,18 @@ impl Default for AutoTls {
     }
 }
 
-/// The file with the CA certificate that currently verifies a node with `tls_auto`.
+/// The CAs that are in use together while one replaces the other. The default has none.
+#[derive(Debug, Clone, Default)]
+pub struct Overlap {
+    /// Both CA certificates, in PEM.
+    pub certificates: Vec<String>,
+    /// The new CA's certificate from the old CA, in PEM, once the new one issues. It is part of the
+    /// served chain.
+    pub cross_signed: String,
+}
+
+/// The file with the CA certificate that currently verifies a node with `tls_auto`. While the CA is
+/// being replaced, the other one follows it.
 #[must_use]
 pub fn api_ca_file(data_directory: &Path) -> PathBuf {
     data_directory.join("tls/api-ca.crt")
@@ -50,6 +61,8 @@ pub struct AutoCertificate {
     temporary_ca: Option<ApiCa>,
     /// A certificate from the cluster's CA, and its key, until they are saved.
     unsaved: Option<Zeroizing<Vec<u8>>>,
+    /// `None` until the node has read the cluster's state.
+    pub(crate) overlap: Option<Overlap>,
 }
 
 impl AutoCertificate {
@@ -70,10 +83,18 @@ impl AutoCertificate {
             (served, None)
         } else {
             let ca = settings.make_ca(&peers)?;
-            (parse(&settings.issue(&ca, now_s)?, CertificateSource::Temporary)?, Some(ca))
+            (parse(&settings.issue(&ca, "", now_s)?, CertificateSource::Temporary)?, Some(ca))
         };
         let (tls, data_directory) = (PublicTls::serving(served, None), data_directory.to_owned());
-        Ok(Self { settings, data_directory, peers, tls, temporary_ca, unsaved: None })
+        Ok(Self {
+            settings,
+            data_directory,
+            peers,
+            tls,
+            temporary_ca,
+            unsaved: None,
+            overlap: None,
+        })
     }
 
     /// The certificate for the listeners.
@@ -117,8 +138,11 @@ impl AutoCertificate {
         // A backup from another domain must not take away the certificate that clients rely on.
         let is_irreplaceable = served.leaf().is_valid(now_s)
             && names.first().is_some_and(|host| is_forbidden(host) && served.leaf().covers(host));
-        if is_temporary || (!is_irreplaceable && self.settings.is_due(&served, ca, now_s)) {
-            let pem = self.settings.issue(ca, now_s)?;
+        let cross_signed = self.overlap.as_ref().map_or("", |it| &it.cross_signed);
+        let is_due = self.settings.is_due(&served, ca, now_s)
+            || (served.chain.len() > 2) == cross_signed.is_empty();
+        if is_temporary || (!is_irreplaceable && is_due) {
+            let pem = self.settings.issue(ca, cross_signed, now_s)?;
             self.tls.install(parse(&pem, CertificateSource::Auto)?);
             (self.unsaved, self.temporary_ca) = (Some(pem), None);
             let (names, ca_fingerprint) = (self.tls.leaf().names, &ca.certificate().fingerprint);
@@ -135,7 +159,7 @@ impl AutoCertificate {
         if let Some(ca) = &self.temporary_ca
             && self.settings.is_due(&served, ca, now_s)
         {
-            let pem = self.settings.issue(ca, now_s)?;
+            let pem = self.settings.issue(ca, "", now_s)?;
             self.tls.install(parse(&pem, CertificateSource::Temporary)?);
         }
         Ok(())
@@ -147,13 +171,24 @@ impl AutoCertificate {
             files::replace(&path, pem).map_err(TlsError::of_file(&path))?;
             self.unsaved = None;
         }
-        let path = api_ca_file(&self.data_directory);
-        match self.tls.ca() {
-            Some(ca) if !std::fs::read(&path).is_ok_and(|saved| saved == ca.pem.as_bytes()) => {
-                files::replace(&path, ca.pem.as_bytes()).map_err(TlsError::of_file(&path))
-            }
-            _ => Ok(()),
+        let (path, bundle) = (api_ca_file(&self.data_directory), self.bundle());
+        // A node that starts sealed keeps the second CA that it saved before.
+        let is_current = |saved: Vec<u8>| match self.overlap {
+            Some(_) => saved == bundle.as_bytes(),
+            None => saved.starts_with(bundle.as_bytes()),
+        };
+        if bundle.is_empty() || std::fs::read(&path).is_ok_and(is_current) {
+            return Ok(());
         }
+        files::replace(&path, bundle.as_bytes()).map_err(TlsError::of_file(&path))
+    }
+
+    /// The CA of the served certificate, followed by the others of the overlap.
+    pub(crate) fn bundle(&self) -> String {
+        let own = self.tls.ca().map(|ca| ca.pem).unwrap_or_default();
+        let all = self.overlap.iter().flat_map(|it| &it.certificates);
+        let others = String::from_iter(all.filter(|pem| **pem != own).map(String::as_str));
+        own + &others
     }
 }
 
@@ -162,10 +197,15 @@ impl AutoTls {
         ApiCa::make(&[&self.names, peers].concat(), &self.domains)
     }
 
-    fn issue(&self, ca: &ApiCa, now_s: u64) -> Result<Zeroizing<Vec<u8>>, TlsError> {
+    fn issue(
+        &self,
+        ca: &ApiCa,
+        cross_signed: &str,
+        now_s: u64,
+    ) -> Result<Zeroizing<Vec<u8>>, TlsError> {
         let ttl_s = self.ttl.as_secs();
         let start_s = now_s.saturating_sub(CLOCK_SKEW_S.min(ttl_s));
-        ca.issue(&self.names_under(ca), &(start_s..=now_s + ttl_s))
+        ca.issue(&self.names_under(ca), &(start_s..=now_s + ttl_s), cross_signed)
     }
 
     /// More than `ttl` remains after the clock was set back, or `ttl` was shortened.

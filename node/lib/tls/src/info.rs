@@ -24,7 +24,7 @@ pub struct CertificateInfo {
     pub pem: String,
     pub(crate) is_self_issued: bool,
     /// The permitted DNS subtrees of its name constraints.
-    domains: Vec<String>,
+    pub(crate) domains: Vec<String>,
 }
 
 impl CertificateInfo {

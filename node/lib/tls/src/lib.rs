@@ -13,6 +13,8 @@ mod dev;
 mod file_watch;
 mod identity;
 mod info;
+#[doc(hidden)]
+pub mod internal;
 mod peer;
 mod pin;
 mod public;

@@ -121,6 +121,12 @@ pub struct TlsStatus {
     pub ca_fingerprint: Option<String>,
     /// The root of the chain, in PEM.
     pub ca_certificate: Option<String>,
+    /// While the cluster's CA is being replaced, that root and the other CA, in PEM.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ca_bundle: Option<String>,
+    /// The SHA-256 of the cluster's earlier CAs, which clients should no longer trust.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub retired_ca_fingerprints: Vec<String>,
     /// What needs an operator's attention.
     pub warnings: BTreeSet<String>,
 }
@@ -132,6 +138,8 @@ impl Default for TlsStatus {
             expire_time: None,
             ca_fingerprint: None,
             ca_certificate: None,
+            ca_bundle: None,
+            retired_ca_fingerprints: Vec::new(),
             warnings: BTreeSet::new(),
         }
     }

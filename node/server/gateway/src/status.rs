@@ -28,7 +28,8 @@ pub(crate) fn document(path: &str, dispatcher: &Dispatcher) -> Option<Result<Byt
 
 /// The body of `sys/tls/ca`.
 pub(crate) fn ca_pem(dispatcher: &Dispatcher) -> Result<String, ApiError> {
-    dispatcher.service.tls_status().ca_certificate.ok_or_else(ApiError::not_found)
+    let status = dispatcher.service.tls_status();
+    status.ca_bundle.or(status.ca_certificate).ok_or_else(ApiError::not_found)
 }
 
 /// The body of `sys/health`.

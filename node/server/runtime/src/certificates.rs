@@ -1,21 +1,30 @@
 //! Renews and reloads the API listeners' certificates, and reports their expiry. The CA of
 //! `tls_auto` is a cluster secret, so joins and backups carry it.
 
+mod stored_cas;
+
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 
+use conclave_core::internal::{CaStep, api_ca, update};
 use conclave_core::{Error, ErrorCode};
 use conclave_gateway::TlsStatus;
 use conclave_mount::format_time;
+use conclave_routes::problems::Finding;
+use conclave_routes::tls_ca::{Replacement, Stage};
 use serde_json::{Value, json};
 use zeroize::Zeroizing;
 
+use self::stored_cas::StoredCas;
 use crate::base::Base;
 use crate::config::{ApiAddr, Listener};
 use crate::errors::internal;
 use crate::failure_streak::FailureStreak;
 use crate::membership::Membership;
-use crate::tls::{ApiCa, AutoCertificate, FileWatch, PublicTls, canonical_domain};
+use crate::tls::internal::{ca_bundle, domains as domains_of, set_overlap};
+use crate::tls::{
+    ApiCa, AutoCertificate, AutoTls, CertificateSource, FileWatch, PublicTls, canonical_domain,
+};
 
 type NamedSecret = (String, Zeroizing<Vec<u8>>);
 
@@ -23,6 +32,8 @@ pub(crate) struct Certificates {
     base: Arc<Base>,
     membership: Arc<Membership>,
     auto: Option<Mutex<AutoCertificate>>,
+    /// The fingerprints of erased CAs, as the last renewal read them.
+    retired: Mutex<Vec<String>>,
     /// The certificate of each listener, in the order of the configuration.
     served: OnceLock<Vec<Option<Arc<PublicTls>>>>,
 }
@@ -34,7 +45,8 @@ impl Certificates {
             AutoCertificate::open(settings, directory, hosts(base), now_s(base)).map(Mutex::new)
         });
         let (base, membership) = (base.clone(), membership.clone());
-        let this = Self { base, membership, auto: auto.transpose()?, served: OnceLock::new() };
+        let (auto, retired) = (auto.transpose()?, Mutex::default());
+        let this = Self { base, membership, auto, retired, served: OnceLock::new() };
         this.renew_now();
         Ok(Arc::new(this))
     }
@@ -80,7 +92,7 @@ impl Certificates {
     pub(crate) fn initial_secret(&self) -> Result<Option<NamedSecret>, Error> {
         let hosts = hosts(&self.base);
         let ca = self.auto().map(|auto| auto.propose_ca(&hosts)).transpose().map_err(internal)?;
-        Ok(ca.map(|ca| (RECORD.to_owned(), ca.stored().clone())))
+        Ok(ca.map(|ca| (api_ca::CURRENT.to_owned(), ca.stored().clone())))
     }
 
     /// Renews the certificate if it is due. The periodic task repeats and logs a failure.
@@ -88,8 +100,77 @@ impl Certificates {
         let _ = self.renew();
     }
 
-    /// Replaces the CA. Runs on the leader.
+    /// Replaces the CA at once. Runs on the leader.
     pub(crate) async fn rotate_ca(&self, domains: Vec<String>) -> Result<Value, Error> {
+        let settings = self.settings_for(&domains)?;
+        if self.membership.feature_level() < FEATURE_LEVEL {
+            return Err(Error::new(ErrorCode::Unavailable, "upgrade every member first"));
+        }
+        let domains = if domains.is_empty() { &settings.domains } else { &domains };
+        let hosts = [settings.names.clone(), hosts(&self.base)].concat();
+        let ca = update(self.base.core()?.barrier(), |tx, _| {
+            let new = ApiCa::make(&hosts, domains).map_err(internal)?;
+            let ca = new.certificate().clone();
+            match StoredCas::load(tx)? {
+                Some(mut stored) => {
+                    stored.replace_now(new);
+                    stored.store(tx)?;
+                }
+                None => StoredCas::new(new).store(tx)?,
+            }
+            Ok(ca)
+        })
+        .await?;
+        self.renew_now();
+        Ok(json!({"ca_fingerprint": ca.fingerprint, "ca_certificate": ca.pem}))
+    }
+
+    /// Takes one step of a staged replacement of the CA. Runs on the leader.
+    pub(crate) async fn replace_ca(&self, step: CaStep) -> Result<Replacement, Error> {
+        let given = if let CaStep::Stage { domains } = &step { &domains[..] } else { &[] };
+        let hosts = [self.settings_for(given)?.names.clone(), hosts(&self.base)].concat();
+        let absent = match step {
+            CaStep::Finish { force: false } | CaStep::Undo { force: false } => {
+                self.membership.sealed_or_unreachable().await?
+            }
+            _ => Vec::new(),
+        };
+        let state = update(self.base.core()?.barrier(), |tx, _| {
+            let mut stored = StoredCas::load(tx)?.ok_or_else(|| {
+                Error::new(ErrorCode::Unavailable, "the cluster is still creating its first CA")
+            })?;
+            match step {
+                CaStep::Stage { .. } => {
+                    let domains =
+                        if given.is_empty() { domains_of(&stored.current) } else { given };
+                    stored.add(ApiCa::make(&hosts, domains).map_err(internal)?)?;
+                }
+                CaStep::Switch => stored.switch(&hosts)?,
+                CaStep::Finish { .. } => stored.finish()?,
+                CaStep::Undo { .. } => stored.undo()?,
+            }
+            if stored.stage() == Stage::None && !absent.is_empty() {
+                return Err(Error::invalid(format!(
+                    "these members are sealed or unreachable, and may have a certificate from the \
+                     CA that would be erased: {}; bring them back first, or use -force",
+                    absent.join(", ")
+                )));
+            }
+            stored.store(tx)?;
+            Ok(stored.describe())
+        })
+        .await?;
+        self.renew_now();
+        Ok(state)
+    }
+
+    /// Reports a replacement of the CA that is in progress.
+    pub(crate) fn replacement_finding(&self) -> Option<Finding> {
+        self.stored_cas().ok()??.finding()
+    }
+
+    /// The settings with which this node makes a CA, after checking the requested `domains`.
+    fn settings_for(&self, domains: &[String]) -> Result<&AutoTls, Error> {
         let Some(settings) = &self.base.config.auto_tls else {
             return Err(Error::invalid("the leader has no listener with `tls_auto`"));
         };
@@ -98,16 +179,7 @@ impl Certificates {
             let message = format!("'domains' must be at most {DOMAINS_MAX} names like example.com");
             return Err(Error::invalid(message));
         }
-        if self.membership.feature_level() < FEATURE_LEVEL {
-            return Err(Error::new(ErrorCode::Unavailable, "upgrade every member first"));
-        }
-        let domains = if domains.is_empty() { &settings.domains } else { &domains };
-        let hosts = [settings.names.clone(), hosts(&self.base)].concat();
-        let ca = ApiCa::make(&hosts, domains).map_err(internal)?;
-        self.base.core()?.put_cluster_secret(RECORD, ca.stored()).await?;
-        self.renew_now();
-        let ca = ca.certificate();
-        Ok(json!({"ca_fingerprint": ca.fingerprint, "ca_certificate": ca.pem}))
+        Ok(settings)
     }
 
     /// Describes the certificate on the port of `api_addr`, or else the first, with the warnings of
@@ -119,6 +191,11 @@ impl Certificates {
             status.expire_time = Some(format_time(tls.leaf().not_after.saturating_mul(1000)));
             (status.ca_fingerprint, status.ca_certificate) =
                 tls.ca().map(|ca| (ca.fingerprint, ca.pem)).unzip();
+            if tls.source() == CertificateSource::Auto {
+                let bundle = self.auto().map(|auto| ca_bundle(&auto));
+                status.ca_bundle = bundle.filter(|it| status.ca_certificate.as_ref() != Some(it));
+                status.retired_ca_fingerprints.clone_from(&self.retired());
+            }
         }
         status
             .warnings
@@ -131,7 +208,7 @@ impl Certificates {
         let leads = self.base.phase().running().is_some_and(|it| it.raft.status().is_leader);
         if leads
             && self.membership.feature_level() >= FEATURE_LEVEL
-            && self.stored_ca()?.is_none()
+            && self.stored_cas()?.is_none()
             && let Some((name, new)) = self.initial_secret()?
         {
             let keep_any =
@@ -143,14 +220,23 @@ impl Certificates {
 
     fn renew(&self) -> Result<(), Error> {
         let Some(mut auto) = self.auto() else { return Ok(()) };
-        let refreshed = auto.refresh(self.stored_ca()?.as_ref(), now_s(&self.base));
+        let stored = self.stored_cas()?;
+        if let Some(stored) = &stored {
+            set_overlap(&mut auto, stored.overlap());
+            *self.retired() = stored.retired().to_vec();
+        }
+        let refreshed = auto.refresh(stored.as_ref().map(|it| &it.current), now_s(&self.base));
         refreshed.map_err(|error| Error::new(ErrorCode::Unavailable, error.to_string()))
     }
 
     /// Reads this node's own state, which needs no quorum.
-    fn stored_ca(&self) -> Result<Option<ApiCa>, Error> {
+    fn stored_cas(&self) -> Result<Option<StoredCas>, Error> {
         let Ok(core) = self.base.core() else { return Ok(None) };
-        core.cluster_secret(RECORD)?.map(ApiCa::from_stored).transpose().map_err(internal)
+        StoredCas::load(&mut core.kernel().transaction())
+    }
+
+    fn retired(&self) -> MutexGuard<'_, Vec<String>> {
+        self.retired.lock().expect("no code panics while it holds this")
     }
 
     fn auto(&self) -> Option<MutexGuard<'_, AutoCertificate>> {
@@ -208,7 +294,6 @@ fn now_s(base: &Base) -> u64 {
     base.ports.clock.wall_ms() / 1000
 }
 
-const RECORD: &str = "api-ca";
 const FEATURE_LEVEL: u32 = 6;
 const DOMAINS_MAX: usize = 64;
 const RENEW_INTERVAL: Duration = Duration::from_secs(1);

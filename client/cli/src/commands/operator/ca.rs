@@ -1,8 +1,13 @@
-//! `conclave operator ca`.
+//! `conclave operator ca`, and its commands that replace the CA in stages.
 
-use clap::Args;
+use clap::{Args, Subcommand};
+use conclave_routes::fields::{Boolean, StringList};
+use conclave_routes::tls_ca::{
+    EndRequest, FINISH, Replacement, STAGE, SWITCH, Stage, StageRequest, UNDO,
+};
 use serde_json::json;
 
+use crate::commands::confirmation::Confirmation;
 use crate::{Context, Failure, Output};
 
 #[derive(Debug, Args)]
@@ -10,17 +15,51 @@ pub(crate) struct Ca {
     /// Trust the server only if its CA has this SHA-256 fingerprint
     #[arg(long, value_name = "HEX")]
     fingerprint: Option<String>,
+    #[command(subcommand)]
+    step: Option<Step>,
+}
+
+#[derive(Debug, Subcommand)]
+enum Step {
+    /// Create a new CA, and publish it beside the current one
+    Stage {
+        /// A domain for which the new CA may issue; defaults to those of the current CA
+        #[arg(long, value_name = "NAME")]
+        domain: Vec<String>,
+    },
+    /// Issue the nodes' certificates from the staged CA
+    Switch(Confirmation),
+    /// Erase the old CA after the switch
+    Finish(Ending),
+    /// Go back one stage: switch back, or erase the staged CA
+    Undo(Ending),
+}
+
+#[derive(Debug, Args)]
+struct Ending {
+    /// Erase a CA although a member is sealed or unreachable
+    #[arg(long)]
+    force: bool,
+    #[command(flatten)]
+    confirmation: Confirmation,
 }
 
 impl Ca {
     pub(crate) async fn run(&self, context: &Context) -> Result<Output, Failure> {
+        match (&self.step, &self.fingerprint) {
+            (Some(step), None) => return Box::pin(step.run(context)).await,
+            (Some(_), Some(_)) => {
+                return Err(Failure::local("-fingerprint only applies to printing the CA".into()));
+            }
+            (None, _) => {}
+        }
         let (format, client) = (context.format()?, context.any_http_client().await?);
         let (pem, fingerprint) = if let Some(given) = &self.fingerprint {
             let digits = given.to_lowercase().matches(char::is_alphanumeric).collect();
             (client.fetch_ca(given).await?, digits)
         } else {
             let status = client.tls_status().await?;
-            let ca = status.ca_certificate.zip(status.ca_fingerprint);
+            let ca = status.ca_bundle.or(status.ca_certificate).zip(status.ca_fingerprint);
             ca.ok_or_else(|| Failure::local(NO_CA.into()))?
         };
         Ok(if format.is_table() {
@@ -28,6 +67,50 @@ impl Ca {
         } else {
             Output::document(format, &json!({"ca_certificate": pem, "ca_fingerprint": fingerprint}))
         })
+    }
+}
+
+impl Step {
+    async fn run(&self, context: &Context) -> Result<Output, Failure> {
+        let (format, api) = (context.format()?, context.plain_api().await?);
+        let end = |ending: &Ending, question: &str| {
+            ending.confirmation.ask(context, question)?;
+            Ok::<_, Failure>(EndRequest { force: Some(Boolean(ending.force)) })
+        };
+        let call = match self {
+            Self::Stage { domain } => {
+                STAGE.call(&[], &StageRequest { domains: Some(StringList(domain.clone())) })
+            }
+            Self::Switch(confirmation) => {
+                confirmation.ask(context, "Switch now, if every client trusts both CAs")?;
+                SWITCH.call(&[], &())
+            }
+            Self::Finish(ending) => FINISH.call(&[], &end(ending, "Erase the old CA for good")?),
+            Self::Undo(ending) => UNDO.call(&[], &end(ending, "Go back one stage")?),
+        };
+        let sent = api.send("replacing the CA", &call).await?;
+        Box::pin(context.check_ca_now()).await;
+        sent.show(format, describe)
+    }
+}
+
+fn describe(state: &Replacement) -> String {
+    let Replacement { ca_fingerprint: current, other_ca_fingerprint: other, .. } = state;
+    match state.stage {
+        Stage::Staged => format!(
+            "Success! The new CA is published, and the old one issues.\n  Old: {current}\n  New: \
+             {other}\nGive the output of `conclave operator ca` to every client. Then run: conclave \
+             operator ca switch\n"
+        ),
+        Stage::Switched => format!(
+            "Success! The new CA issues, and the old one is still published.\n  Old: {other}\n  \
+             New: {current}\nIf a client fails, run `conclave operator ca undo`. Otherwise run: \
+             conclave operator ca finish\n"
+        ),
+        Stage::None | Stage::Unknown => format!(
+            "Success! The cluster has one CA: {current}\nGive the output of `conclave operator ca` \
+             to every client, so that it stops trusting the other.\n"
+        ),
     }
 }
 

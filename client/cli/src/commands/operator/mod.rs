@@ -67,8 +67,10 @@ pub(crate) enum Operator {
     Rotate(rotate::Rotate),
     /// Show the status of the active encryption key
     KeyStatus(key_status::KeyStatus),
-    /// Print the CA certificate of the API, and its fingerprint
-    #[command(after_help = "Example:\n  conclave operator ca -fingerprint=HEX > ca.crt")]
+    /// Print the CA certificate of the API and its fingerprint, or replace the CA in stages
+    #[command(after_help = "Examples:
+  conclave operator ca -fingerprint=HEX > ca.crt
+  conclave operator ca stage")]
     Ca(ca::Ca),
     /// List or change cluster members
     Members(members::Members),

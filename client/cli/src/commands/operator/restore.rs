@@ -73,6 +73,8 @@ impl Restore {
         }
         let note = if self.dry_run { "" } else { restore_report::ca_note(&client).await };
         let restored = restore_upload::restore(&client, &restore, path).await?;
+        // A merge keeps the CA that clients trust now.
+        let note = if restored.outcome.merge.is_some() { "" } else { note };
         Ok(restore_report::render(&restored, &restore, format).with_notes(note))
     }
 }

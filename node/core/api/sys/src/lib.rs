@@ -47,6 +47,7 @@ mod rotate;
 mod safeguards;
 mod sessions;
 mod sync_warnings;
+mod tls_ca;
 mod tools;
 mod trash;
 mod ui_headers;
@@ -107,6 +108,7 @@ pub fn routes() -> Vec<Endpoint> {
         regions::routes(),
         pause::routes(),
         clock::routes(),
+        tls_ca::routes(),
         safeguards::routes(),
         import_record::routes(),
         diagnostics::routes(),

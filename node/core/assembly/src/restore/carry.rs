@@ -3,6 +3,7 @@
 use conclave_barrier::ledger::Write;
 use conclave_kernel::errors::from_barrier;
 use conclave_kernel::feature_level::FEATURE_LEVEL_RECORD;
+use conclave_kernel::internal::api_ca;
 use conclave_kernel::internal::audit_anchors::SavedAnchors;
 use conclave_kernel::internal::safeguards;
 use conclave_kernel::internal::{clock, tend_clock};
@@ -12,7 +13,15 @@ use conclave_lost_writes::internal::block_on;
 use conclave_sys_api::internal::discard_used_responses;
 
 /// The cluster secrets that keep their current values.
-const CLUSTER_SECRETS: &[&str] = &[FEATURE_LEVEL_RECORD, safeguards::RECORD, PROOFS_RECORD];
+const CLUSTER_SECRETS: &[&str] = &[
+    FEATURE_LEVEL_RECORD,
+    safeguards::RECORD,
+    PROOFS_RECORD,
+    // Clients trust the current CA, and an earlier one may have been stolen.
+    api_ca::CURRENT,
+    api_ca::OTHER,
+    api_ca::REPLACEMENT,
+];
 
 /// The name of the cluster secret that has the proofs of copies of backups and keys.
 pub const PROOFS_RECORD: &str = "proofs";

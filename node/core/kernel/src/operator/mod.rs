@@ -1,5 +1,6 @@
 //! The interface through which `sys/` routes act on the node and the cluster.
 
+pub(crate) mod ca_step;
 mod diagnostics;
 
 use futures::future::BoxFuture;
@@ -120,6 +121,12 @@ pub trait Operator: KeyCeremonies {
     /// Replaces the CA of the API certificates with one that may also issue for `domains`. Returns
     /// its certificate and fingerprint. Runs on the leader.
     fn rotate_api_ca(&self, _domains: Vec<String>) -> BoxFuture<'_, Result<Value, Error>> {
+        Box::pin(async { Err(Error::not_found()) })
+    }
+
+    /// Takes one step of a staged replacement of that CA. Runs on the leader.
+    #[doc(hidden)]
+    fn replace_api_ca(&self, _step: ca_step::CaStep) -> BoxFuture<'_, Result<Value, Error>> {
         Box::pin(async { Err(Error::not_found()) })
     }
 

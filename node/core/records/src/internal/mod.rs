@@ -1,6 +1,7 @@
 //! Items for the other crates of this workspace. They are outside the compatibility promise.
 
 pub mod ancestry;
+pub mod api_ca;
 pub mod clock;
 pub mod lineage;
 pub mod safeguards;

@@ -61,6 +61,8 @@ kinds! {
     // The members' settings.
 
     // Certificates of the nodes.
+    CaReplacementUnfinished "ca_replacement_unfinished" Warning
+        "Clients trust two CAs until the replacement is finished.";
 
     // Backups and keys.
     BackupFailing "backup_failing" Warning "A restore would lose every change since the last good backup.";

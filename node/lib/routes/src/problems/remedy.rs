@@ -15,6 +15,10 @@ pub enum Remedy {
     Unseal { address: String },
     // The members' settings.
     // Certificates of the nodes.
+    /// Makes the staged CA issue the nodes' certificates.
+    SwitchCa,
+    /// Erases the CA that has been replaced.
+    FinishCaReplacement,
     // Backups and keys.
     /// Adds a `backup` block. No route does that, so that no token can choose where a node writes.
     ScheduleBackups,
@@ -97,6 +101,15 @@ impl Remedy {
             ),
             // The members' settings.
             // Certificates of the nodes.
+            Self::SwitchCa => (
+                "Give the output of `conclave operator ca` to every client, and then switch."
+                    .into(),
+                Some("conclave operator ca switch".into()),
+            ),
+            Self::FinishCaReplacement => (
+                "Check that every client still connects, and then erase the old CA.".into(),
+                Some("conclave operator ca finish".into()),
+            ),
             // Backups and keys.
             Self::ScheduleBackups => (backups::SCHEDULE.into(), None),
             Self::RunBackup { schedule } => backups::run(backups::RUN, schedule),

@@ -78,6 +78,16 @@ impl Membership {
         Ok(MemberList { members, index: status.membership_index, epoch: status.epoch })
     }
 
+    /// The names of the members that cannot read the state now, without tiebreakers, which never can.
+    pub(crate) async fn sealed_or_unreachable(&self) -> Result<Vec<String>, Error> {
+        let mut members = self.list().await?.members;
+        members.retain(|member| {
+            member.health.as_ref().is_none_or(|health| health.sealed)
+                && !self.topology.labels(member.node_id).tiebreaker
+        });
+        Ok(members.into_iter().map(|member| member.name).collect())
+    }
+
     /// The API address of the oldest member. It is a stable default: it changes only when that
     /// member leaves.
     pub(crate) fn default_api_addr(&self) -> String {

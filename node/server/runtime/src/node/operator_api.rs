@@ -83,6 +83,13 @@ impl Operator for Node {
         Box::pin(self.certificates.rotate_ca(domains))
     }
 
+    fn replace_api_ca(
+        &self,
+        step: conclave_core::internal::CaStep,
+    ) -> BoxFuture<'_, Result<Value, Error>> {
+        Box::pin(async { Ok(json!(self.certificates.replace_ca(step).await?)) })
+    }
+
     fn backup_statuses(&self) -> Result<Map<String, Value>, Error> {
         self.schedules.statuses()
     }

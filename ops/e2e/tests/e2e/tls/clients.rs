@@ -26,6 +26,12 @@ fn strict_clients_accept_the_certificate_before_and_after_a_renewal() {
     wait_until("a renewal", || status(&node)["expire_time"] != before["expire_time"]);
     clients.assert_accept(&node.api, "localhost");
 
+    node.api.post("sys/rotate/tls-ca/stage", json!({}));
+    clients.assert_accept(&node.api, "localhost");
+    node.api.post("sys/rotate/tls-ca/switch", json!({}));
+    let clients = Clients::trusting(node.api.ca_file().unwrap());
+    clients.assert_accept(&node.api, "localhost");
+
     node.api.post("sys/rotate/tls-ca", json!({}));
     for (name, accepted, output) in clients.verdicts(&node.api, "localhost") {
         assert!(!accepted && output.to_lowercase().contains("cert"), "{name}: {output}");

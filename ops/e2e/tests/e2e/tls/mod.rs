@@ -3,6 +3,7 @@
 mod auto;
 mod clients;
 mod files;
+mod replacement;
 
 use std::path::Path;
 use std::process::{Command, Output};

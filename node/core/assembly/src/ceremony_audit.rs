@@ -4,7 +4,8 @@
 
 use std::sync::Arc;
 
-use conclave_audit::{Audit, HashKey, MountPart, NamespacePart, Record, RequestPart, ResponsePart};
+use conclave_audit::internal::{keep_in_full, log_unauthenticated};
+use conclave_audit::{Audit, DeferredLines, HashKey, MountPart, NamespacePart, Record, RequestPart, ResponsePart};
 use conclave_kernel::Error;
 use conclave_kernel::audit_devices::{AuditSinks, OpenDevices, WantedDevice};
 use conclave_kernel::ids::format_uuid;
@@ -38,6 +39,8 @@ pub struct CeremonyTrail {
     ports: Ports,
     ceremony: Ceremony,
     id: String,
+    /// The request's lines for the logs that may summarize it.
+    deferred: DeferredLines,
 }
 
 enum Devices {
@@ -81,10 +84,15 @@ impl CeremonyTrail {
 
     async fn log(devices: Devices, ports: &Ports, ceremony: Ceremony) -> Result<Self, Error> {
         let id = format_uuid(&ports.random());
-        let trail = Self { devices, ports: ports.clone(), ceremony, id };
+        let deferred = DeferredLines::default();
+        let mut trail = Self { devices, ports: ports.clone(), ceremony, id, deferred };
         let (body, readable) = plaintext_body(&trail.ceremony.request);
         let record = trail.record(&body, &readable, &[], "");
-        trail.audit().request(&record).await.map_err(|_| blocked())?;
+        let deferred = match trail.ceremony.member.is_empty() {
+            true => log_unauthenticated(trail.audit(), &record).await,
+            false => trail.audit().request(&record).await.map(|()| DeferredLines::default()),
+        };
+        trail.deferred = deferred.map_err(|_| blocked())?;
         Ok(trail)
     }
 
@@ -92,12 +100,17 @@ impl CeremonyTrail {
     /// response is still sent: the operation cannot be undone, and its result is available only
     /// once.
     pub async fn end(self, outcome: Result<Map<String, Value>, &Error>) {
+        end_ceremony_step(self, true, outcome).await;
+    }
+
+    async fn log_outcome(mut self, outcome: Result<Map<String, Value>, &Error>) {
+        let deferred = std::mem::take(&mut self.deferred);
         let (body, readable) = plaintext_body(&self.ceremony.request);
         let (data, readable_response) = plaintext_body(outcome.as_ref().unwrap_or(&Map::new()));
         let error = outcome.as_ref().err().map_or("", |error| error.message.as_str());
         let record = self.record(&body, &readable, &readable_response, error);
         let response = ResponsePart { data: &data, ..ResponsePart::default() };
-        if self.audit().response(&record, &response).await.is_err() {
+        if self.audit().response_after(deferred, &record, &response).await.is_err() {
             tracing::error!(
                 path = self.ceremony.path,
                 failed = !error.is_empty(),
@@ -141,6 +154,19 @@ impl CeremonyTrail {
             Devices::All(enabled) => &enabled.audit,
         }
     }
+}
+
+/// [`CeremonyTrail::end`] for an operation in which anyone can succeed, such as entering a share.
+/// A log that is near its limit may summarize it, unless it `is_decisive` and has succeeded.
+pub async fn end_ceremony_step(
+    mut trail: CeremonyTrail,
+    is_decisive: bool,
+    outcome: Result<Map<String, Value>, &Error>,
+) {
+    if is_decisive && outcome.is_ok() {
+        keep_in_full(&mut trail.deferred);
+    }
+    trail.log_outcome(outcome).await;
 }
 
 /// The JSON body of a record, empty without fields, and the names of the fields to log unhashed.

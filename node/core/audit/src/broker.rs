@@ -15,6 +15,7 @@ use crate::filter::Subject;
 use crate::line::{Format, subject};
 use crate::record::{Record, ResponsePart};
 use crate::sink::SinkError;
+use crate::throttle::Origin;
 use crate::{Device, HashKey, Head};
 
 /// How long a request waits for a slow device.
@@ -69,7 +70,8 @@ impl Audit {
     /// Formats the record of a read request, to be written together with its response.
     pub fn hold_request(&self, record: &Record<'_>) -> DeferredLines {
         let lines = self.lines(record, None);
-        DeferredLines(lines.filter_map(|(device, line)| Some((device.clone(), line?))).collect())
+        let lines = lines.filter_map(|(device, line)| Some((device.clone(), line?))).collect();
+        DeferredLines { lines, origin: None }
     }
 
     /// Logs a response before it is sent.
@@ -150,7 +152,7 @@ impl Audit {
         record: &Record<'_>,
         response: Option<&ResponsePart<'_>>,
     ) -> Result<(), Blocked> {
-        let records = 1 + u64::from(!deferred.0.is_empty());
+        let records = 1 + u64::from(!deferred.lines.is_empty());
         let has_request = response.is_none() || records > 1;
         let Some(waiting) = self.offer(deferred, record, response) else { return Ok(()) };
         if self.ports.within(RECORD_WAIT_MAX, first_ack(waiting)).await == Ok(true) {
@@ -167,22 +169,30 @@ impl Audit {
         Err(Blocked)
     }
 
-    /// Queues the record. Returns the acknowledgement channels, unless no device is eligible.
+    /// Queues the record. Returns the acknowledgement channels, unless no device is eligible or one
+    /// has summarized the request.
     fn offer(
         &self,
         mut deferred: DeferredLines,
         record: &Record<'_>,
         response: Option<&ResponsePart<'_>>,
     ) -> Option<Vec<oneshot::Receiver<()>>> {
-        let mut waiting = None;
+        let (mut waiting, mut is_summarized) = (None, false);
+        if let Some(origin) = &mut deferred.origin {
+            origin.is_failed = !record.error.is_empty();
+        }
         for (device, line) in self.lines(record, response) {
             let waiting = waiting.get_or_insert_with(Vec::new);
-            if let Some(line) = line {
-                let lines = deferred.take(device).into_iter().chain([line]).collect();
-                waiting.extend(device.offer(lines));
+            let Some(line) = line else { continue };
+            let lines = Vec::from_iter(deferred.take(device).into_iter().chain([line]));
+            // A request that is already in the log gets its response too.
+            let origin = deferred.origin.as_ref().filter(|_| lines.len() > 1);
+            match origin.is_some_and(|origin| device.summarize(&lines, origin)) {
+                true => is_summarized = true,
+                false => waiting.extend(device.offer(lines)),
             }
         }
-        waiting
+        waiting.filter(|_| !is_summarized)
     }
 
     /// Formats a line for each eligible device, unless it is too long. A response line is longer
@@ -215,26 +225,71 @@ impl Audit {
     }
 }
 
+/// [`Audit::hold_request`] for a request without a valid token. A log that is near its limit may
+/// summarize it, unless [`keep_in_full`] is called.
+pub fn hold_unauthenticated(audit: &Audit, record: &Record<'_>) -> DeferredLines {
+    let mut deferred = audit.hold_request(record);
+    if deferred.lines.iter().any(|(device, _)| device.throttle().is_some()) {
+        deferred.origin = Some(Box::new(Origin::of(record)));
+    }
+    deferred
+}
+
+/// [`Audit::request`] for a request without a valid token. A log that is near its limit defers its
+/// line, because only the outcome shows whether it may summarize the request.
+///
+/// # Errors
+/// [`Blocked`]: no device accepted or deferred the record.
+pub async fn log_unauthenticated(
+    audit: &Audit,
+    record: &Record<'_>,
+) -> Result<DeferredLines, Blocked> {
+    if audit.eligible(subject(record)).all(|(device, _)| device.throttle().is_none()) {
+        return audit.request(record).await.map(|()| DeferredLines::default());
+    }
+    let mut deferred = hold_unauthenticated(audit, record);
+    if deferred.origin.is_none() {
+        deferred.discard();
+        return audit.request(record).await.map(|()| DeferredLines::default());
+    }
+    for (device, line) in deferred.lines.extract_if(.., |(device, _)| device.throttle().is_none()) {
+        let _ = device.offer(vec![line]);
+    }
+    Ok(deferred)
+}
+
+/// Prevents the summarizing of a request whose outcome matters, such as a successful login.
+pub fn keep_in_full(deferred: &mut DeferredLines) {
+    deferred.origin = None;
+}
+
 /// Request lines that share one write with their response. Dropping them writes them alone.
 #[derive(Default)]
-pub struct DeferredLines(Vec<(Arc<Device>, OpenLine)>);
+pub struct DeferredLines {
+    lines: Vec<(Arc<Device>, OpenLine)>,
+    /// Set if the request may be summarized.
+    origin: Option<Box<Origin>>,
+}
 
 impl DeferredLines {
     /// Drops the record unwritten, because the request is logged again.
     pub fn discard(mut self) {
-        self.0.clear();
+        self.lines.clear();
     }
 
     fn take(&mut self, device: &Arc<Device>) -> Option<OpenLine> {
-        let index = self.0.iter().position(|(owner, _)| Arc::ptr_eq(owner, device))?;
-        Some(self.0.swap_remove(index).1)
+        let index = self.lines.iter().position(|(owner, _)| Arc::ptr_eq(owner, device))?;
+        Some(self.lines.swap_remove(index).1)
     }
 }
 
 impl Drop for DeferredLines {
     fn drop(&mut self) {
-        for (device, line) in self.0.drain(..) {
-            let _ = device.offer(vec![line]);
+        for (device, line) in self.lines.drain(..) {
+            let lines = vec![line];
+            if !self.origin.as_ref().is_some_and(|origin| device.summarize(&lines, origin)) {
+                let _ = device.offer(lines);
+            }
         }
     }
 }

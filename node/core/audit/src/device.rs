@@ -11,6 +11,8 @@ use tokio::sync::{mpsc, oneshot};
 use crate::chain::OpenLine;
 use crate::marker::Restore;
 use crate::sink::{Sink, SinkError};
+use crate::sinks::retention::{Retention, RetentionStatus};
+use crate::throttle::{Origin, Throttle, Verdict};
 use crate::writer::{Control, Job, Writer};
 use crate::{Filter, Head, Tail};
 
@@ -21,6 +23,9 @@ const QUEUE_BYTES_MAX: usize = 32 << 20;
 
 /// The maximum number of queued commands, such as reopen and close.
 const CONTROL_MAX: usize = 4;
+
+/// A device that has not completed a write for this long counts as failing, and summarizes nothing.
+const SUMMARY_STALL_MAX: Duration = Duration::from_secs(1);
 
 /// Options common to all device types.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -82,6 +87,9 @@ pub struct Device {
     shared: Arc<Shared>,
     /// The newest cluster epoch in which the device was used; 0 before the first.
     epoch: AtomicU64,
+    /// Set if the device deletes old files.
+    retention: Option<Arc<Retention>>,
+    ports: Ports,
 }
 
 impl Device {
@@ -94,7 +102,7 @@ impl Device {
         anchor: Option<Head>,
         ports: &Ports,
     ) -> Arc<Self> {
-        Self::begin(options, sink, Some(tail), anchor, ports)
+        Self::begin(options, sink, Some(tail), anchor, None, ports)
     }
 
     /// Starts a writer that opens the sink itself, with retries. Until then it rejects records.
@@ -104,14 +112,15 @@ impl Device {
         anchor: Option<Head>,
         ports: &Ports,
     ) -> Arc<Self> {
-        Self::begin(options, sink, None, anchor, ports)
+        Self::begin(options, sink, None, anchor, None, ports)
     }
 
-    fn begin(
+    pub(crate) fn begin(
         options: DeviceOptions,
         sink: Box<dyn Sink>,
         tail: Option<Tail>,
         anchor: Option<Head>,
+        retention: Option<Arc<Retention>>,
         ports: &Ports,
     ) -> Arc<Self> {
         let (queue, jobs) = mpsc::channel(QUEUE_MAX);
@@ -121,7 +130,8 @@ impl Device {
         let writer =
             Writer::new(&options, sink, tail, ports.clone(), shared.clone(), jobs, commands);
         ports.spawn.spawn_apart("audit-device", Box::pin(writer.run()));
-        Arc::new(Self { options, line_bytes_max, queue, control, shared, epoch: 0.into() })
+        let (epoch, ports) = (0.into(), ports.clone());
+        Arc::new(Self { options, line_bytes_max, queue, control, shared, epoch, retention, ports })
     }
 
     /// The device's options.
@@ -162,6 +172,7 @@ impl Device {
 
     /// Drains the queue, syncs the sink and stops the writer.
     pub async fn close(&self) {
+        self.write_summary();
         let (sender, receiver) = oneshot::channel();
         if self.control.send(Control::Close(sender)).await.is_ok() {
             let _ = receiver.await;
@@ -187,6 +198,44 @@ impl Device {
         None
     }
 
+    /// The throttle, if the log is near its limit. A failing device has none, so that it still
+    /// blocks requests.
+    pub(crate) fn throttle(&self) -> Option<&Throttle> {
+        let retention = self.retention.as_ref()?;
+        let throttle = retention.throttle().filter(|_| retention.is_near_limit())?;
+        let stall = self.stalled_since().map(|at| self.ports.clock.monotonic().saturating_sub(at));
+        stall.is_none_or(|stall| stall < SUMMARY_STALL_MAX).then_some(throttle)
+    }
+
+    /// Counts the lines of an unauthenticated request in the next summary, if they exceed the
+    /// throttle. Returns `false` if the caller must write them.
+    pub(crate) fn summarize(self: &Arc<Self>, lines: &[OpenLine], origin: &Origin) -> bool {
+        let Some(throttle) = self.throttle() else { return false };
+        let (bytes, clock) = (lines.iter().map(OpenLine::bytes).sum(), &self.ports.clock);
+        match throttle.admit(bytes, origin, clock.monotonic(), clock.wall_ms()) {
+            Verdict::Write => return false,
+            Verdict::Counted => {}
+            Verdict::Began(period) => {
+                let (device, due) = (Arc::downgrade(self), clock.sleep(period));
+                let write = async move {
+                    due.await;
+                    device.upgrade().inspect(|device| device.write_summary());
+                };
+                self.ports.spawn.spawn("audit-summary", Box::pin(write));
+            }
+        }
+        metrics::counter!("conclave_audit_summarized_requests_total").increment(1);
+        true
+    }
+
+    /// Queues the current summary. If it cannot be written, it counts as a missed record.
+    fn write_summary(&self) {
+        let throttle = self.retention.as_ref().and_then(|retention| retention.throttle());
+        if let Some(summary) = throttle.and_then(Throttle::take_summary) {
+            let _ = self.offer(vec![summary.line(&self.options, self.ports.clock.wall_ms())]);
+        }
+    }
+
     /// Notes that a record is not in this device's log.
     pub(crate) fn count_missed(&self) {
         self.shared.count_missed(1);
@@ -209,6 +258,11 @@ pub fn record_restore(device: &Device, restore: Restore) {
     if device.control.try_send(Control::Restored(restore)).is_err() {
         device.count_missed();
     }
+}
+
+/// How close a device is to deleting young records. `None` if it deletes no files.
+pub fn retention_status(device: &Device) -> Option<RetentionStatus> {
+    device.retention.as_ref().map(Retention::status)
 }
 
 /// State shared by the writer and the broker.

@@ -36,6 +36,7 @@ mod device;
 mod notifier;
 mod sink;
 pub mod sinks;
+mod throttle;
 mod writer;
 
 mod deprecated;

@@ -16,6 +16,7 @@ use futures::future::BoxFuture;
 use rustix::fs::OFlags;
 
 use super::blocking;
+use super::retention::Retention;
 use super::rotation::{Rotation, full_files};
 use crate::{AppendError, LINE_BYTES_MAX, Sink, SinkError, TAIL_BYTES_MAX, Tail};
 
@@ -31,6 +32,7 @@ pub(super) struct FileSink {
     /// The file's length after a failed append, whose line the next append may complete.
     failed_at: Option<u64>,
     rotation: Option<Rotation>,
+    retention: Option<Arc<Retention>>,
     /// The bytes that count towards the next rotation.
     bytes: u64,
     /// The file is due for rotation, and ends with a whole line.
@@ -44,6 +46,7 @@ impl FileSink {
         mode: u32,
         prefix: String,
         rotation: Option<Rotation>,
+        retention: Option<Arc<Retention>>,
     ) -> Result<(Self, Tail), SinkError> {
         blocking(move || {
             let (file, mut tail) = open(&path, mode, &prefix)?;
@@ -56,8 +59,9 @@ impl FileSink {
             }
             let (bytes, file, evicted) = (file.metadata()?.len(), Arc::new(file), Arc::default());
             let (failed_at, is_full) = (None, false);
+            retention.iter().for_each(|retention| retention.scan());
             Ok((
-                Self { path, mode, prefix, file, evicted, failed_at, rotation, bytes, is_full },
+                Self { path, mode, prefix, file, evicted, failed_at, rotation, retention, bytes, is_full },
                 tail,
             ))
         })
@@ -84,7 +88,9 @@ impl FileSink {
         // An operator or a failed rotation may have renamed the file.
         let inode = self.file.metadata()?.ino();
         let is_in_place = fs::metadata(&self.path).is_ok_and(|found| found.ino() == inode);
-        let archived = if is_in_place { rotation.archive(&self.path) } else { Ok(()) };
+        let deleting = |file: &Path| self.retention.iter().for_each(|it| it.note_deletion(file));
+        let archived = if is_in_place { rotation.archive(&self.path, deleting) } else { Ok(()) };
+        self.retention.iter().for_each(|retention| retention.scan());
         let (file, _) = open(&self.path, self.mode, &self.prefix)?;
         (self.file, self.evicted) = (Arc::new(file), Arc::default());
         Ok(archived?)
@@ -123,7 +129,8 @@ impl Sink for FileSink {
     }
 
     fn reopen(&mut self) -> BoxFuture<'_, Result<Tail, SinkError>> {
-        let opening = Self::open(self.path.clone(), self.mode, self.prefix.clone(), self.rotation);
+        let (path, prefix) = (self.path.clone(), self.prefix.clone());
+        let opening = Self::open(path, self.mode, prefix, self.rotation, self.retention.clone());
         async move {
             let (fresh, tail) = opening.await?;
             *self = fresh;

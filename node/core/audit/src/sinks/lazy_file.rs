@@ -1,17 +1,21 @@
 //! A file sink that the writer opens, with retries. A missing, full or forbidden file blocks
 //! requests, but not the rest of the node.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 
 use super::file::FileSink;
+use super::retention::Retention;
 use super::rotation::Rotation;
 use super::{AuditConfig, DeviceConfig, Target, blocking};
 use crate::{AppendError, LINE_BYTES_MAX, Sink, SinkError, Tail};
 
 pub(super) struct LazyFile {
     destination: Result<Destination, String>,
+    retention: Option<Arc<Retention>>,
     open: Option<FileSink>,
 }
 
@@ -26,14 +30,14 @@ pub struct Destination {
 
 impl LazyFile {
     /// With `Err`, the sink always fails for that reason.
-    pub(super) fn new(destination: Result<Destination, String>) -> Self {
-        Self { destination, open: None }
+    pub(super) fn new(destination: Result<Destination, String>, retention: Option<Arc<Retention>>) -> Self {
+        Self { destination, retention, open: None }
     }
 }
 
 impl Destination {
     /// Checks the restrictions and opens the file.
-    pub(super) async fn open(self) -> Result<(FileSink, Tail), SinkError> {
+    pub(super) async fn open(self, retention: Option<Arc<Retention>>) -> Result<(FileSink, Tail), SinkError> {
         let Self { config, from_api } = self;
         let Target::File { path, mode } = config.target.clone() else {
             return Err(SinkError::Unusable("the audit device is not a file".into()));
@@ -48,7 +52,7 @@ impl Destination {
             })
             .await?;
         }
-        FileSink::open(path, mode, prefix, rotation).await
+        FileSink::open(path, mode, prefix, rotation, retention).await
     }
 }
 
@@ -74,7 +78,7 @@ impl Sink for LazyFile {
     fn reopen(&mut self) -> BoxFuture<'_, Result<Tail, SinkError>> {
         let destination = self.destination.clone().map_err(SinkError::Unusable);
         async move {
-            let (file, tail) = destination?.open().await?;
+            let (file, tail) = destination?.open(self.retention.clone()).await?;
             self.open = Some(file);
             Ok(tail)
         }

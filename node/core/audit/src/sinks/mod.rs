@@ -7,6 +7,7 @@ mod config;
 
 mod file;
 mod lazy_file;
+pub(crate) mod retention;
 mod rotation;
 mod socket;
 mod stdout;
@@ -26,6 +27,7 @@ pub use config::{AuditConfig, DeviceConfig, DeviceConfigError, RawDevice, Socket
 pub use lazy_file::Destination;
 
 use lazy_file::LazyFile;
+use retention::Retention;
 use socket::SocketSink;
 use stdout::StdoutSink;
 use syslog::SyslogSink;
@@ -35,8 +37,9 @@ pub fn start_device(destination: Destination, anchor: Option<Head>, ports: &Port
     let options = destination.config.device.clone();
     let sink: Box<dyn Sink> = match &destination.config.target {
         Target::File { .. } => {
-            let sink = Box::new(LazyFile::new(Ok(destination)));
-            return Device::start_unopened(options, sink, anchor, ports);
+            let retention = Retention::of(&destination.config, ports);
+            let sink = Box::new(LazyFile::new(Ok(destination), retention.clone()));
+            return Device::begin(options, sink, None, anchor, retention, ports);
         }
         Target::Stdout => Box::new(StdoutSink { discards: false }),
         Target::Discard => Box::new(StdoutSink { discards: true }),
@@ -59,12 +62,12 @@ pub fn start_unusable(
     ports: &Ports,
 ) -> Arc<Device> {
     let options = DeviceOptions { path, ..DeviceOptions::default() };
-    Device::start_unopened(options, Box::new(LazyFile::new(Err(reason))), anchor, ports)
+    Device::start_unopened(options, Box::new(LazyFile::new(Err(reason), None)), anchor, ports)
 }
 
 /// Fails if a file device cannot open its file.
 pub async fn probe_file(destination: Destination) -> Result<(), SinkError> {
-    destination.open().await.map(drop)
+    destination.open(None).await.map(drop)
 }
 
 /// Fails if a syslog or socket device has no receiver, and so could block every request.

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 use std::{fs, io};
 
 use super::DeviceConfigError;
@@ -12,7 +13,9 @@ pub(super) struct Rotation {
     /// The size at which a file is full.
     pub(super) bytes: u64,
     /// How many full files are kept; `None` keeps all.
-    files_max: Option<u64>,
+    pub(super) files_max: Option<u64>,
+    /// How long records should be kept.
+    pub(super) age_min: Option<Duration>,
 }
 
 impl Rotation {
@@ -36,18 +39,20 @@ impl Rotation {
             (_, None) if age_min.is_some() => {
                 Err(invalid(AGE_MIN, format!("also set `{FILES_MAX}`")))
             }
-            (bytes, files_max) => Ok(bytes.map(|bytes| Self { bytes, files_max })),
+            (bytes, files_max) => Ok(bytes.map(|bytes| Self { bytes, files_max, age_min })),
         }
     }
 
-    /// Gives the log the next number, and deletes the oldest files.
-    pub(super) fn archive(self, log: &Path) -> io::Result<()> {
+    /// Gives the log the next number, and deletes the oldest files. It calls `deleting` with each
+    /// of them first.
+    pub(super) fn archive(self, log: &Path, deleting: impl Fn(&Path)) -> io::Result<()> {
         let mut older = full_files(log)?;
         let number = older.last_key_value().map_or(1, |(last, _)| last + 1);
         fs::rename(log, numbered(log, number))?;
         while self.files_max.is_some_and(|max| older.len() as u64 >= max)
             && let Some((_, oldest)) = older.pop_first()
         {
+            deleting(&oldest);
             fs::remove_file(oldest)?;
         }
         Ok(())

@@ -9,6 +9,7 @@ use conclave_audit::{
     AuthPart, FieldCache, GrantingPolicy, HeaderRules, MountPart, NamespacePart, PolicyResults,
     Record, RequestPart, ResponsePart, TokenPart, WrapPart,
 };
+use conclave_mount::effects::Action;
 use serde::Deserialize;
 
 use super::AuditContext;
@@ -20,7 +21,7 @@ use crate::namespaces::{self, NamespaceRecord};
 use crate::request::WrapInfo;
 use crate::routing::{Location, Target};
 use crate::tokens::{Caller, TokenRecord};
-use crate::{Error, ErrorCode, Request, Response};
+use crate::{Error, ErrorCode, Operation, Request, Response};
 
 /// The fields that the request and response records share.
 pub(crate) struct Entry {
@@ -41,6 +42,8 @@ pub(crate) struct Entry {
     decision: Option<Decision>,
     /// Whether the caller's token authorized the request, unlike at a public route.
     is_authenticated: bool,
+    /// Whether a success that issues nothing shows only public data or a step of a login.
+    is_harmless: bool,
     /// Identifies a caller that has no entity ID.
     client_id: String,
     remote_address: String,
@@ -80,6 +83,7 @@ impl Entry {
                 .map(|(caller, identity)| identity.with(&caller.record.policies).into_owned()),
             decision,
             is_authenticated: caller.is_some(),
+            is_harmless: caller.is_none() && is_harmless(target, request.operation),
             ..Self::new(request, location, Some(target))
         }
     }
@@ -136,6 +140,21 @@ impl Entry {
         self.is_authenticated
     }
 
+    /// Whether the request has a valid token, even if its route needs none.
+    pub(super) fn has_caller(&self) -> bool {
+        self.caller.is_some()
+    }
+
+    /// Whether the outcome must be logged in full even without a caller: it proved a credential,
+    /// may have changed something, or raised an alarm.
+    pub(super) fn is_significant(&self, outcome: &Result<Response, Error>) -> bool {
+        match outcome {
+            Ok(response) if response.auth.is_some() => true,
+            Ok(response) => !self.is_harmless && response.status.is_none_or(|status| status < 400),
+            Err(error) => error.alarm.is_some() || error.code == ErrorCode::OutcomeUnknown,
+        }
+    }
+
     pub(crate) fn field_cache(&self) -> &FieldCache {
         &self.field_cache
     }
@@ -166,6 +185,7 @@ impl Entry {
             all_policies: None,
             decision: None,
             is_authenticated: false,
+            is_harmless: true,
             client_id: String::new(),
             remote_address: request.client.map(client::address).unwrap_or_default(),
             remote_port: 0,
@@ -243,6 +263,15 @@ impl Entry {
             }),
             ..AuthPart::default()
         }
+    }
+}
+
+fn is_harmless(target: &Target, operation: Operation) -> bool {
+    let is_auth = matches!(target, Target::Mount { mount, .. } if mount.is_auth());
+    match target.effects(operation).map(|effects| effects.action) {
+        Some(action) => action == Action::Show || (is_auth && action == Action::Routine),
+        // A plugin declares no effects.
+        None => !target.is_login() && (is_auth || operation.reads()),
     }
 }
 

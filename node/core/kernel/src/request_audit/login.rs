@@ -1,7 +1,7 @@
 //! What the response record of a login shows beyond the client's response.
 
 use bytes::Bytes;
-use conclave_audit::{AuthPart, Blocked, Record};
+use conclave_audit::{AuthPart, Blocked, DeferredLines, Record};
 
 use super::Logged;
 use super::entry::{AuditedResponse, Granted};
@@ -29,6 +29,7 @@ impl TokenOutcome {
     pub(super) async fn log(
         &self,
         logged: &Logged,
+        held: DeferredLines,
         record: Record<'_>,
         response: &AuditedResponse<'_>,
     ) -> Result<(), Blocked> {
@@ -55,6 +56,6 @@ impl TokenOutcome {
             Self::LockedOut if !record.error.is_empty() => record.error = "permission denied",
             _ => {}
         }
-        logged.enabled.audit.response_after(logged.take_held(), &record, &part).await
+        logged.enabled.audit.response_after(held, &record, &part).await
     }
 }

@@ -9,6 +9,7 @@ mod rate_limited;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
+use conclave_audit::internal::{hold_unauthenticated, keep_in_full, log_unauthenticated};
 use conclave_audit::{Blocked, DeferredLines};
 use conclave_barrier::Transaction;
 use conclave_barrier::ledger::LedgerError;
@@ -168,7 +169,10 @@ impl<'a> AuditContext<'a> {
         }
         let time_ms = self.kernel.ports.clock.wall_ms();
         let record = entry.record(self.request, &enabled.headers, Refusal::default(), time_ms);
-        let held = enabled.audit.hold_request(&record);
+        let held = match entry.has_caller() {
+            true => enabled.audit.hold_request(&record),
+            false => hold_unauthenticated(&enabled.audit, &record),
+        };
         self.logged(enabled, entry, held);
         Ok(())
     }
@@ -256,11 +260,15 @@ impl<'a> AuditContext<'a> {
     ) -> Result<(), Error> {
         let time_ms = self.kernel.ports.clock.wall_ms();
         let record = entry.record(self.request, &enabled.headers, refusal, time_ms);
-        if enabled.audit.request(&record).await == Err(Blocked) {
+        let held = match entry.has_caller() {
+            true => enabled.audit.request(&record).await.map(|()| DeferredLines::default()),
+            false => Box::pin(log_unauthenticated(&enabled.audit, &record)).await,
+        };
+        let Ok(held) = held else {
             self.set(State::Blocked);
             return Err(blocked());
-        }
-        self.logged(enabled, entry, DeferredLines::default());
+        };
+        self.logged(enabled, entry, held);
         Ok(())
     }
 
@@ -342,11 +350,15 @@ impl PendingAudit {
         let audited = AuditedResponse::new(&response);
         let time_ms = self.clock.wall_ms();
         let record = entry.record(request, &enabled.headers, audited.refusal(request), time_ms);
-        let taken = match logged.replace_token(None) {
-            Some(outcome) => Box::pin(outcome.log(logged, record, &audited)).await,
-            None => {
-                enabled.audit.response_after(logged.take_held(), &record, &audited.part()).await
-            }
+        let (mut held, token) = (logged.take_held(), logged.replace_token(None));
+        // Wrapping removes the token from the response.
+        let is_granted = response.is_ok() && matches!(token, Some(TokenOutcome::Granted { .. }));
+        if is_granted || entry.is_significant(&response) {
+            keep_in_full(&mut held);
+        }
+        let taken = match token {
+            Some(outcome) => Box::pin(outcome.log(logged, held, record, &audited)).await,
+            None => enabled.audit.response_after(held, &record, &audited.part()).await,
         };
         match taken {
             Ok(()) => response,

@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use bytes::Bytes;
+use conclave_audit::internal::log_unauthenticated;
 
 use super::entry::{AuditedResponse, Entry};
 use crate::ids::format_uuid;
@@ -48,7 +49,7 @@ pub(crate) fn log_rate_limited(kernel: &Kernel, path: &str, client: Option<IpAdd
         let response = AuditedResponse::new(&response);
         let record = entry.record(&request, &enabled.headers, response.refusal(&request), time_ms);
         // The request is refused whether or not a device takes the record.
-        let _ = enabled.audit.request(&record).await;
+        let _ = log_unauthenticated(&enabled.audit, &record).await;
     };
     kernel.ports.spawn.spawn("audit of a rate limit", Box::pin(write));
 }

@@ -4,6 +4,7 @@ use std::net::IpAddr;
 
 use bytes::Bytes;
 use conclave_barrier::ledger::Ledger as _;
+use conclave_core::internal::end_ceremony_step;
 use conclave_core::internal::{is_rekey_update, parse_fetch};
 use conclave_core::{
     Access, ClientRequest, Error, ErrorCode, HeaderSelection, Pause, RateLimitStatus, Request,
@@ -345,7 +346,8 @@ impl Node {
         let response = kept.fetch_with(self, &mut self.unsealer.old_shares(), &nonce, share);
         // The shares are discarded at the threshold.
         let progress = self.unsealer.old_shares().len();
-        audit.end(response.as_ref().map(|_| fields(json!({"complete": progress == 0})))).await;
+        let outcome = response.as_ref().map(|_| fields(json!({"complete": progress == 0})));
+        end_ceremony_step(audit, progress == 0, outcome).await;
         response
     }
 
@@ -359,6 +361,7 @@ impl Node {
     ) -> Result<NodeStatus, Error> {
         let logged = if migrate { json!({"migrate": true}) } else { json!({"reset": reset}) };
         let audit = self.auditor.begin("sys/unseal", logged).await?;
+        let was_sealed = !matches!(self.base.phase(), Phase::Unsealed(..));
         let submitted = async {
             self.base.check_may_hold_keys()?;
             self.unsealer.wait_for_seal_record().await;
@@ -380,7 +383,8 @@ impl Node {
             status.as_ref().map(|NodeStatus { sealed, progress, threshold, shares, .. }| {
                 fields(json!({"sealed": sealed, "progress": progress, "t": threshold, "n": shares}))
             });
-        audit.end(outcome).await;
+        let has_unsealed = was_sealed && status.as_ref().is_ok_and(|status| !status.sealed);
+        end_ceremony_step(audit, has_unsealed, outcome).await;
         status
     }
 }

@@ -8,6 +8,7 @@ use std::time::Duration;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use conclave_barrier::{RootKey, SealRecord};
+use conclave_core::internal::end_ceremony_step;
 use conclave_core::{Error, ErrorCode, NODE_ROUTES, Operation, Request, Response};
 use conclave_mount::RouteTable as _;
 use conclave_mount::fields::Boolean;
@@ -84,7 +85,9 @@ impl Promoter {
         let (share, region, is_rehearsal) = parse_body(&request.body)?;
         let audit = self.auditor.begin(PATH, json!({"reset": share.is_none()})).await?;
         let status = self.submit(&store, share, region, is_rehearsal).await;
-        audit.end(status.as_ref().map(|status| fields(json!(status)))).await;
+        let outcome = status.as_ref().map(|status| fields(json!(status)));
+        let is_complete = status.as_ref().is_ok_and(|status| status.complete);
+        end_ceremony_step(audit, is_complete, outcome).await;
         let route = NODE_ROUTES.find_pattern(Operation::Write, PATH);
         let warning = route.and_then(|route| route.warn_of_unknown_fields(&request.body));
         Ok(Response { warnings: Vec::from_iter(warning), ..Response::json(&status?)? })

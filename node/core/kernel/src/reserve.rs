@@ -16,6 +16,7 @@ use crate::authorization::Permit;
 use crate::identity::Identity;
 use crate::routing::Target;
 use crate::tokens::{NewToken, derive_policies};
+use crate::trash::Actor;
 use crate::{Error, Kernel, Operation, Request, transaction};
 
 /// Sets the claim of an authorized request. `tx` is in its namespace.
@@ -95,6 +96,15 @@ pub fn claim_login(
         set(derive_claim(Purpose::Login, &tenant, &acl, &policies, user));
     }
     Ok(())
+}
+
+/// Rations a deletion that copies a record into the trash of a full disk. It frees nothing, so an
+/// operator's unlimited claim could otherwise use up the space that a purge needs. Secrets have their
+/// own account, so that deleting many of them does not prevent the removal of someone's access.
+pub(crate) fn ration_trash(actor: &Actor, is_secret: bool) {
+    if current() == Claim::Unlimited {
+        set(Claim::share(Pool::Trash, (&actor.entity_id, &actor.name, is_secret)));
+    }
 }
 
 /// The claim of a namespace's jobs and external revocations.

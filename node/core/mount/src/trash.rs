@@ -29,8 +29,7 @@ pub trait Trash: Send + Sync {
         Ok(true)
     }
 
-    /// Whether an item of this kind only marks data that stays in place, so that bypassing the trash
-    /// would free nothing.
+    /// Whether an item of this kind only marks data that stays in place, such as a deleted version.
     fn is_marker(&self, _kind: &str) -> bool {
         false
     }

@@ -88,7 +88,7 @@ fn disk_full(claim: Claim) -> Error {
             ErrorCode::DiskFull,
             "writes are refused: the disk is full on every node that could lead, or their audit \
              devices fail. An operator can add disk space, or log in and free some with `kv \
-             metadata delete`, `kv destroy`, `secrets disable` or `trash purge`",
+             destroy` or `trash purge`. What is deleted frees its space only when it is purged",
         );
     };
     let (owner, purpose) = match pool {
@@ -98,13 +98,22 @@ fn disk_full(claim: Claim) -> Error {
         Pool::Logins => ("caller", "logins and tokens"),
         Pool::Control => ("caller", "access settings"),
         Pool::Removals => ("caller", "removals"),
+        Pool::Trash => {
+            return Error::new(
+                ErrorCode::DiskFull,
+                "the disk is full, and the request exceeds what is left of this operator's share of \
+                 the reserve for the trash, so nothing was deleted. Free space with `trash purge`, \
+                 disable and purge a whole mount, or turn the trash off with `trash config \
+                 -retention=0 -delay=false`",
+            );
+        }
     };
     Error::new(
         ErrorCode::DiskFull,
         format!(
             "the disk is full, and the request exceeds what is left of this {owner}'s share of the \
-             reserve for {purpose}. An operator can still delete data with an existing token, add \
-             disk space, or restart the leader to renew the shares"
+             reserve for {purpose}. An operator can still purge the trash with an existing token, \
+             add disk space, or restart the leader to renew the shares"
         ),
     )
 }

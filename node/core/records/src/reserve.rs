@@ -6,7 +6,7 @@
 //! [`current`] claim to [`Reserve::admits`].
 //!
 //! The first half of the reserve serves all claims. The second is rationed: each [`Pool`] has a fixed
-//! part, of which one account gets an eighth. The pools total less than an eighth of the reserve,
+//! part, of which one account gets an eighth. The pools total an eighth of the reserve,
 //! because an entry takes space in the log and again in the state.
 
 use std::cell::Cell;
@@ -57,6 +57,8 @@ pub enum Pool {
     Control,
     /// The removals of callers who are not operators.
     Removals,
+    /// The records that operators' deletions copy into the trash.
+    Trash,
 }
 
 impl Pool {

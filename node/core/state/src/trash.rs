@@ -25,8 +25,9 @@ pub const LEVEL: u32 = 4;
 /// MFA, token roles and quotas.
 pub const GUARDS_LEVEL: u32 = 6;
 
-/// The warning of a deletion that bypasses the trash in order to free space.
-pub const DISK_FULL_WARNING: &str = "the disk is full, so this deletion is permanent";
+/// The warning of a deletion that goes to the trash of a full disk.
+pub const DISK_FULL_WARNING: &str = "the disk is full, and this deletion frees no space until you \
+                                     erase it with `conclave trash purge`";
 
 /// The cluster secret with the retention. Without it, as after an upgrade, the trash is off.
 const RETENTION_RECORD: &str = "trash-retention";

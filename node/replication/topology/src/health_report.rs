@@ -178,7 +178,7 @@ causes! {
         "this node's audit devices accept no records; see its log";
     WRITES_REFUSED, "writes_refused", NO_WRITES, "writes are refused";
     DISK_FULL, "disk_full", UNHEALTHY,
-        "this node's disk is full; delete data, free space or raise `data_bytes_max`";
+        "this node's disk is full; purge the trash, free space or raise `data_bytes_max`";
     DISK_SLOW, "disk_slow", UNHEALTHY, "this node's disk is too slow for a leader";
     RELAYED, "relayed", WARNING, "this node reaches a member only through another one";
     NO_CHILD_PROCESSES, "no_child_processes", WARNING,

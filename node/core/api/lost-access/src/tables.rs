@@ -236,8 +236,8 @@ pub(crate) async fn discard(cx: &mut AreaContext<'_>, path: &str) -> Result<bool
     }
     let trial = &mut scratch(cx);
     let response = requests::try_in(cx, trial, Operation::Delete, path, &Value::Null).await?;
-    let is_kept =
-        trash::retention_ms(cx.tx)? > 0 && response.is_some_and(|it| it.warnings.is_empty());
+    let is_kept = trash::retention_ms(cx.tx)? > 0
+        && response.is_some_and(|it| it.warnings.iter().all(|it| it == trash::DISK_FULL_WARNING));
     Ok(is_kept && requests::delete(cx, path).await?)
 }
 

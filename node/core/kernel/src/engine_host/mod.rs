@@ -277,14 +277,6 @@ impl Storage for MountHost<'_> {
         if trash::retention_ms(self.tx)? == 0 {
             return Ok(false);
         }
-        if self.kernel.is_disk_full() {
-            if !self.kernel.engines.of(self.mount)?.trash().is_some_and(|it| it.is_marker(kind)) {
-                self.trash_warning = Some(trash::DISK_FULL_WARNING);
-                return Ok(false);
-            }
-            self.trash_warning =
-                Some("the disk is full, and this frees no space until you purge it");
-        }
         let mut entry =
             restorable::make_entry_of(self.kernel, token, self.tx, self.now_ms, self.ends_access);
         (entry.kind, entry.name, entry.mount) = (kind.into(), name.into(), self.mount.id.clone());
@@ -295,6 +287,10 @@ impl Storage for MountHost<'_> {
                 return Ok(false);
             }
             stored => stored?,
+        }
+        if self.kernel.is_disk_full() {
+            crate::reserve::ration_trash(&entry.actor, !self.mount.is_auth());
+            self.trash_warning = Some(trash::DISK_FULL_WARNING);
         }
         self.kept.insert(Box::new(entry)).store(self.tx).map(|()| true)
     }

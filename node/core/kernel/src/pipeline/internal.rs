@@ -96,6 +96,9 @@ impl Pipeline {
             approved,
         };
         let follow_up = &mut FollowUp::default();
-        Box::pin(dispatch::run_handler(&run, &call, &target, tx, follow_up, &mut false)).await
+        // A handler may change the claim, which belongs to the caller's whole task.
+        let wrote = &mut false;
+        let handler = Box::pin(dispatch::run_handler(&run, &call, &target, tx, follow_up, wrote));
+        crate::reserve::scope(crate::reserve::current(), handler).await
     }
 }

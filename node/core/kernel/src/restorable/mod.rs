@@ -17,7 +17,7 @@ use crate::call::Call;
 use crate::tokens::Caller;
 use crate::transaction::aside;
 use crate::trash::{self, Actor, Entry, GUARDS_LEVEL};
-use crate::{Error, Kernel, errors, rows};
+use crate::{Error, Kernel, errors, reserve, rows};
 
 pub use guard::{Guard, Holder, Lifted};
 pub(crate) use guard::{check_logins, note_in_mount};
@@ -29,7 +29,7 @@ pub trait Restorable: Message + Default {
     const KIND: &str;
     /// The feature level from which every member knows the kind.
     const LEVEL: u32 = GUARDS_LEVEL;
-    /// Whether it is kept even on a full disk.
+    /// Whether an operator can delete any number of them on a full disk.
     const USES_RESERVE: bool = false;
 
     /// Describes what the object may have restricted.
@@ -129,12 +129,15 @@ pub fn discard<T: Restorable>(
     }
     let warning = if !is_on || kernel.operator.feature_level() < T::LEVEL {
         None
-    } else if kernel.is_disk_full() && !T::USES_RESERVE {
-        Some(trash::DISK_FULL_WARNING)
     } else if object.encoded_len() > VALUE_BYTES_MAX {
         Some(TOO_LARGE_WARNING)
     } else {
-        return keep(tx, &entry, &object).map(|()| Vec::new());
+        let is_full = kernel.is_disk_full();
+        if is_full && !T::USES_RESERVE {
+            reserve::ration_trash(&entry.actor, false);
+        }
+        keep(tx, &entry, &object)?;
+        return Ok(Vec::from_iter(is_full.then(|| trash::DISK_FULL_WARNING.into())));
     };
     object.erase(tx).map(|()| Vec::from_iter(warning.map(str::to_owned)))
 }

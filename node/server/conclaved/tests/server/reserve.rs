@@ -100,7 +100,9 @@ async fn an_operator_logs_in_after_a_flood_removes_access_and_frees_the_disk() -
         assert_eq!(lowered.to_string().contains("only hidden"), warns, "{lowered}");
     }
     fill();
-    generate_root(&operator, &recovery_key).ok("DELETE", "sys/mounts/bulk", Value::Null);
+    let generated = generate_root(&operator, &recovery_key);
+    generated.ok("DELETE", "sys/mounts/bulk", Value::Null);
+    generated.post("sys/trash/purge/bulk", json!({}));
     root.retrying(&[503, 507]).post("secret/data/after", json!({"data": {"a": 1}}));
     Ok(())
 }

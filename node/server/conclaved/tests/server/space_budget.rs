@@ -27,6 +27,31 @@ fn rewrites_never_fill_the_disk_and_deletions_free_it() {
     assert_stored(&node, 0, 0);
 }
 
+/// Each deletion copies its secret into the trash, which could use up the whole reserve.
+#[test]
+fn deleting_everything_on_a_full_disk_loses_nothing_and_a_purge_frees_it() {
+    let directory = tempfile::tempdir().unwrap();
+    let node = start(directory.path(), 64 * MIB);
+    let api = &node.api;
+    api.post("sys/config/trash", json!({"retention": "7d"}));
+    let stored = (0..256).find(|secret| write(&node, *secret, 0) == 507).expect("it fills");
+    for secret in 0..stored {
+        let (status, body) = api.request("DELETE", &format!("secret/{secret}"), Value::Null);
+        let names_purge = body.to_string().contains("trash purge");
+        assert!(status == 204 || [200, 507].contains(&status) && names_purge, "{status} {body}");
+    }
+    let trash = api.get("sys/trash")["data"]["entries"].as_array().unwrap().clone();
+    let is_kept = |secret: &u64| {
+        let path = format!("secret/{secret}");
+        trash.iter().any(|it| it["path"] == path) || api.request("GET", &path, Value::Null).0 == 200
+    };
+    assert!(!trash.is_empty() && (0..stored).all(|secret| is_kept(&secret)));
+
+    api.ok("DELETE", "sys/mounts/secret", Value::Null);
+    api.post("sys/trash/purge/secret", json!({}));
+    api.retrying(&[503, 507]).post("sys/mounts/next", json!({"type": "kv"}));
+}
+
 /// These writers could fill the whole disk between two measurements of its free space.
 #[test]
 fn concurrent_writers_leave_the_space_that_deletions_need() {

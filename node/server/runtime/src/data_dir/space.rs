@@ -165,7 +165,7 @@ impl Space {
                 free_bytes,
                 reserve_bytes,
                 missing_bytes,
-                "the disk is full: it must have space for the reserve and the next snapshot, so this node rejects writes and avoids leadership; delete data, free space or raise storage.raft.data_bytes_max"
+                "the disk is full: it must have space for the reserve and the next snapshot, so this node rejects writes and avoids leadership; delete data and purge the trash, free space or raise storage.raft.data_bytes_max"
             ),
             (true, false) => tracing::info!(free_bytes, "the disk has space again"),
             _ => {}

@@ -31,8 +31,8 @@ struct DeletedMount {
     quotas: SavedQuotas,
 }
 
-/// Puts a mount that is being disabled into the trash. Returns `false` if the trash is off or the
-/// disk is full. Its guard, if it has one, is stored either way.
+/// Puts a mount that is being disabled into the trash. Returns `false` if the trash is off. Its
+/// guard, if it has one, is stored either way.
 pub(crate) fn keep(
     cx: &mut Context<'_>,
     mount: &MountRecord,
@@ -49,7 +49,6 @@ pub(crate) fn keep(
     }
     if cx.kernel.is_disk_full() {
         warnings.push(trash::DISK_FULL_WARNING.into());
-        return Ok(false);
     }
     let deleted = DeletedMount {
         id: mount.id.clone(),

@@ -25,7 +25,7 @@ struct DeletedNamespace {
 }
 
 /// Puts a namespace that is being deleted into its parent's trash, unless the trash is off. Returns
-/// a warning if the deletion is permanent for another reason.
+/// a warning if the deletion is permanent for another reason, or frees no space on a full disk.
 pub(crate) fn keep(
     cx: &mut Context<'_>,
     namespace: &NamespaceRecord,
@@ -33,9 +33,6 @@ pub(crate) fn keep(
     let (here, mut warnings) = (cx.tx.namespace(), Vec::new());
     if trash::retention_ms(cx.tx)? == 0 {
         return Ok(warnings);
-    }
-    if cx.kernel.is_disk_full() {
-        return Ok(vec![trash::DISK_FULL_WARNING.into()]);
     }
     if !usage::can_keep(cx.kernel, cx.tx, namespace)? {
         return Ok(vec!["the trash has too many namespaces, so this deletion is permanent".into()]);
@@ -57,6 +54,7 @@ pub(crate) fn keep(
                 &DeletedNamespace { id: namespace.id.clone(), quotas },
             )?;
             rows::write(cx.tx, &rows::retained_namespace(&namespace.id), &())?;
+            warnings.extend(cx.kernel.is_disk_full().then(|| trash::DISK_FULL_WARNING.into()));
         }
     }
     cx.kernel.enter(cx.tx, here).map(|()| warnings)

@@ -6,6 +6,7 @@ use std::time::Duration;
 use conclave_core::testing::{LoginBench, client_token};
 use conclave_kernel::reserve::Level;
 use conclave_kernel::testing::finish;
+use conclave_kernel::trash::DISK_FULL_WARNING;
 use conclave_mount::{Context, Router};
 
 use super::*;
@@ -26,7 +27,7 @@ fn flood<T>(purpose: &str, request: impl Fn(usize) -> Result<T, Error>) {
 }
 
 #[test]
-fn deletions_bypass_the_trash_with_a_warning_and_the_cleanup_frees_their_rows() {
+fn deletions_go_to_the_trash_with_a_warning_and_a_purge_frees_their_rows() {
     for level in [Level::FirstHalf, SCARCE] {
         let bench = bench();
         post(&bench, "sys/mounts/gone", json!({"type": "kv"}));
@@ -44,7 +45,7 @@ fn deletions_bypass_the_trash_with_a_warning_and_the_cleanup_frees_their_rows() 
         assert_eq!(code(bench.write("old/a", &json!({"a": 1}))), ErrorCode::DiskFull);
         for path in ["old/a", "secret/metadata/a", "sys/mounts/gone", "sys/namespaces/team"] {
             let response = bench.send(&bench.request(Operation::Delete, path, b"")).unwrap();
-            assert_eq!(response.warnings, ["the disk is full, so this deletion is permanent"]);
+            assert_eq!(response.warnings, [DISK_FULL_WARNING]);
         }
         let delete = json!({"op": "delete", "path": "old/b"});
         let mixed =
@@ -54,7 +55,11 @@ fn deletions_bypass_the_trash_with_a_warning_and_the_cleanup_frees_their_rows() 
             bench.post("sys/txn", &json!({"operations": [delete]})).unwrap().warnings.len(),
             1
         );
-        assert!(paths(&bench.read("sys/trash").unwrap()).is_empty());
+        let deleted = ["old/b", "team", "gone", "secret/a", "old/a"];
+        assert_eq!(paths(&bench.read("sys/trash").unwrap()), deleted);
+        for path in deleted {
+            post(&bench, &format!("sys/trash/purge/{path}"), json!({}));
+        }
         bench.tend_after(120);
         assert!(!bench.has_lease(&lease));
         for _ in 0..4 {
@@ -64,6 +69,52 @@ fn deletions_bypass_the_trash_with_a_warning_and_the_cleanup_frees_their_rows() 
         assert!(bench.ledger.named_rows().keys().all(|key| !added.contains_key(key)));
         assert_eq!(bench.read("sys/trash/usage").unwrap()["namespaces"], json!([]));
     }
+}
+
+#[test]
+fn what_was_deleted_can_be_restored_when_there_is_space() {
+    let bench = LoginBench::on(bench());
+    let objects = ["identity/entity/name/ada", "identity/group/name/team", "auth/token/roles/ci"];
+    for path in objects.into_iter().chain(["sys/namespaces/team", "transit/keys/k"]) {
+        post(&bench, path, json!({}));
+    }
+    post(&bench, "transit/keys/k/config", json!({"deletion_allowed": true}));
+    post(&bench, "old/a", json!({"a": 1}));
+    post(&bench, "secret/data/a", json!({"data": {"a": 2}}));
+    set_level(&bench, SCARCE);
+    let others = ["sys/namespaces/team", "sys/auth/gate", "sys/mounts/secret", "transit/keys/k"];
+    for path in objects.into_iter().chain(others).chain(["old/a"]) {
+        let response = bench.send(&bench.request(Operation::Delete, path, b"")).unwrap();
+        assert_eq!(response.warnings, [DISK_FULL_WARNING], "{path}");
+    }
+    let _ = finish(bench.core.maintain());
+    set_level(&bench, Level::Free);
+    bench.maintain(4);
+    for path in objects.into_iter().chain(["team", "auth/gate", "secret", "transit/keys/k", "old/a"]) {
+        restore(&bench, path).unwrap();
+    }
+    assert_eq!(bench.read("old/a").unwrap()["a"], 1);
+    assert_eq!(bench.read("secret/data/a").unwrap()["data"]["a"], 2);
+}
+
+#[test]
+fn an_operators_copies_in_the_trash_are_rationed_and_leave_a_way_out() {
+    let bench = bench();
+    for n in 0..100 {
+        post(&bench, &format!("old/{n}"), json!({"a": "x".repeat(2000)}));
+    }
+    post(&bench, "identity/entity/name/ada", json!({}));
+    set_level(&bench, SCARCE);
+    flood("the trash", |n| bench.delete(&format!("old/{n}")));
+    assert_eq!(code(bench.delete("old/99")), ErrorCode::DiskFull);
+    bench.read("old/99").unwrap();
+
+    bench.delete("identity/entity/name/ada").unwrap();
+    post(&bench, "sys/trash/purge/old/0", json!({}));
+    bench.delete("sys/mounts/secret").unwrap();
+    post(&bench, "sys/trash/purge/secret", json!({}));
+    post(&bench, "sys/config/trash", json!({"retention": 0}));
+    (50..100).for_each(|n| drop(bench.delete(&format!("old/{n}")).unwrap()));
 }
 
 #[test]

@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 use clap::{Args, Subcommand};
 use conclave_routes::fields::Boolean;
 use conclave_routes::trash::{
-    self as routes, AllowLoginsRequest, ConfigRequest, Entry, ListRequest, NamespaceUsage, Page,
+    self as routes, AllowLoginsRequest, ConfigRequest, Delay, Entry, ListRequest, NamespaceUsage, Page,
     PurgeRequest, RestoreRequest, Restored, UsageRequest,
 };
 use conclave_routes::{Call, Route};
@@ -267,25 +267,72 @@ pub(crate) struct Config {
     /// New retention, which also applies to what is in the trash now; 0 turns the trash off
     #[arg(long, value_name = "DURATION")]
     retention: Option<String>,
+    /// Erase older entries only after a day, until which a longer retention brings them back; the
+    /// default with the cluster setting `safeguards`
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", requires = "retention")]
+    delay: Option<bool>,
+    /// Count the entries that the retention would erase in all namespaces, and change nothing
+    #[arg(long, requires = "retention")]
+    dry_run: bool,
+    #[command(flatten)]
+    confirmation: Confirmation,
 }
 
 impl Config {
     async fn run(&self, context: &Context) -> Result<Output, Failure> {
-        let (format, api) = (context.format()?, context.api().await?);
         if let Some(retention) = &self.retention {
-            let request = ConfigRequest { retention: Some(retention.as_str().into()) };
-            let call = routes::WRITE_CONFIG.call(&[], &request);
-            let response = api.send("setting the retention", &call).await?.response;
-            let output = Output::success(format, &format!("Set the retention to {retention}"));
-            return Ok(output.with_notes(&response.warning_text()));
+            return self.set(context, retention).await;
         }
-        let found = api.find(&routes::READ_CONFIG.call(&[], &())).await?.ok_or_else(unsupported)?;
-        let seconds = found.data.retention;
+        let (format, api) = (context.format()?, context.api().await?);
+        let call = routes::READ_CONFIG.call(&[], &ConfigRequest::default());
+        let Typed { data, response } = api.find(&call).await?.ok_or_else(unsupported)?;
         let output = match format.is_table() {
-            true => Output::new(output::pairs([("retention", duration::format(seconds))])),
-            false => Output::document(format, &found.response.data),
+            true => Output::new(output::pairs([("retention", duration::format(data.retention))])),
+            false => Output::document(format, &response.data),
         };
-        Ok(output.with_notes(if seconds == 0 { OFF } else { "" }))
+        Ok(match data.delay {
+            Some(Delay { previous_retention, until }) => output.with_notes(&format!(
+                "Older entries are hidden, and erased at {until:.19}Z. Bring them back with: \
+                 conclave trash config -retention={}\n",
+                duration::format(previous_retention)
+            )),
+            None => output.with_notes(if data.retention == 0 { OFF } else { "" }),
+        })
+    }
+
+    async fn set(&self, context: &Context, retention: &str) -> Result<Output, Failure> {
+        let (format, api) = (context.format()?, context.api().await?);
+        let (delay, dry_run) = (self.delay.map(Boolean), None);
+        let request = ConfigRequest { retention: Some(retention.into()), delay, dry_run };
+        // An older server would ignore both options in a POST, and erase the entries.
+        let needs_support = self.dry_run || self.delay == Some(true);
+        if needs_support || self.confirmation.will_ask(context) {
+            let call = routes::READ_CONFIG.call(&[], &request);
+            let found = api.send("counting what the retention would erase", &call).await;
+            let erasure = match found {
+                Ok(Typed { data: routes::Config { erasure: Some(erasure), .. }, .. }) => Some(erasure),
+                Ok(_) if needs_support => return Err(Failure::Server(NO_DRY_RUN.into())),
+                Err(failure) if needs_support => return Err(failure),
+                // The server is older, or the token may only write the setting.
+                _ => None,
+            };
+            let effect = erasure.as_ref().filter(|erasure| erasure.is_possible());
+            if self.dry_run {
+                let effect = effect.map_or("erases nothing".into(), ToString::to_string);
+                return Ok(match format.is_table() {
+                    true => Output::new(format!("Dry run: a retention of {retention} {effect}\n")),
+                    false => Output::document(format, &json!(erasure)),
+                });
+            }
+            if let Some(effect) = effect {
+                let question = format!("A retention of {retention} {effect}. Continue");
+                self.confirmation.ask(context, &question)?;
+            }
+        }
+        let call = routes::WRITE_CONFIG.call(&[], &request);
+        let response = api.send("setting the retention", &call).await?.response;
+        let output = Output::success(format, &format!("Set the retention to {retention}"));
+        Ok(output.with_notes(&response.warning_text()))
     }
 }
 
@@ -337,3 +384,4 @@ const KINDS: [&str; 22] = [
 ];
 
 const OFF: &str = "The trash is off. Turn it on with: conclave trash config -retention=7d\n";
+const NO_DRY_RUN: &str = "the server supports neither -dry-run nor -delay; upgrade it";

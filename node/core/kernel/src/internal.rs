@@ -14,6 +14,7 @@ pub use crate::engine_host::trial::admit_new_key;
 pub use crate::leases::failing::failing_revocations;
 pub use crate::operator::ca_step::CaStep;
 pub use crate::set_back::{set_time_back, tend_clock};
+pub use crate::trash_delay::{TrashDelay, trash_kept_ms};
 
 /// The version in `sys/health` and `sys/seal-status`. Vault's clients enable features by it, so it
 /// is the version of the API. Some of their parsers reject a dot after the `+`.

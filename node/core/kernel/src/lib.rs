@@ -62,6 +62,7 @@ mod attachments;
 pub mod kernel;
 pub mod observer;
 pub mod plugins;
+mod trash_delay;
 
 // Locks, and the calls in progress.
 pub mod call_journal;

@@ -12,6 +12,7 @@ use conclave_barrier::ledger::LedgerError;
 use conclave_barrier::{NamespaceId, Path, Transaction};
 use conclave_records::internal::clock::{self, ClockHold, SetBack, SetBacks};
 
+use crate::trash_delay::TrashDelay;
 use crate::engine_host::jobs;
 use crate::mounts::{MountRecord, MountStorage, disabled};
 use crate::policy_store::{self, PolicyRecord};
@@ -259,8 +260,13 @@ fn correct_restore(tx: &mut Transaction, step: SetBack, name: &str) -> Result<()
     }
 }
 
-/// Corrects the time before which deletions have expired, which would otherwise include new ones.
+/// Corrects the time before which deletions have expired, which would otherwise include new ones,
+/// and the start of a delay.
 fn correct_trash(tx: &mut Transaction, step: SetBack) -> Result<(), Error> {
+    if let Some(delay) = TrashDelay::load(tx)?.filter(|it| step.is_wrong(it.started_ms)) {
+        let started_ms = step.event(delay.started_ms);
+        TrashDelay::store(tx, Some(TrashDelay { started_ms, ..delay }))?;
+    }
     let stored = cluster_secrets::get(tx, trash::EXPIRED_RECORD)?;
     let expired_ms = stored.and_then(|it| it.first_chunk().copied()).map(u64::from_be_bytes);
     match expired_ms.filter(|ms| step.is_wrong(*ms)) {

@@ -190,10 +190,10 @@ pub struct NamespaceUsage {
     pub table_bytes: usize,
 }
 
-/// Reads the cluster's retention.
-pub const READ_CONFIG: Route<(), Config> = Route::new(Method::Get, "sys/config/trash");
-/// Sets the cluster's retention.
-pub const WRITE_CONFIG: Route<ConfigRequest, ()> = Route::new(Method::Post, READ_CONFIG.pattern);
+/// Reads the cluster's retention. With a `retention`, it is the dry run of [`WRITE_CONFIG`].
+pub const READ_CONFIG: Route<ConfigRequest, Config> = Route::new(Method::Get, "sys/config/trash");
+/// Sets the cluster's retention. Only a dry run returns data.
+pub const WRITE_CONFIG: Route<ConfigRequest, Config> = Route::new(Method::Post, READ_CONFIG.pattern);
 
 /// The settings of the trash.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -201,6 +201,61 @@ pub const WRITE_CONFIG: Route<ConfigRequest, ()> = Route::new(Method::Post, READ
 pub struct Config {
     /// In seconds. The trash is off if it is 0.
     pub retention: u64,
+    /// Set while the entries that a shorter retention hides are still kept.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub delay: Option<Delay>,
+    /// What the request would erase. Only a dry run has it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub erasure: Option<Erasure>,
+}
+
+/// A delay that is in force.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Delay {
+    /// The retention that brings all hidden entries back, in seconds.
+    pub previous_retention: u64,
+    /// When they are erased.
+    pub until: String,
+}
+
+/// The entries of all namespaces that are older than a new retention.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Erasure {
+    /// When they are erased. `None` if that happens at once.
+    pub delayed_until: Option<String>,
+    pub entries: usize,
+    /// Whether counting stopped at its limit.
+    pub more: bool,
+    /// How many namespaces have such entries.
+    pub namespaces: usize,
+    /// How many namespaces could not be counted.
+    pub sealed_namespaces: usize,
+}
+
+impl Erasure {
+    /// Whether any entry may be erased.
+    pub fn is_possible(&self) -> bool {
+        self.entries > 0 || self.sealed_namespaces > 0
+    }
+}
+
+/// Completes a sentence whose subject is the retention.
+impl fmt::Display for Erasure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let plural = |count| if count == 1 { "" } else { "s" };
+        let Self { entries, namespaces, sealed_namespaces: sealed, .. } = *self;
+        let (least, noun) = (if self.more { "at least " } else { "" }, if entries == 1 { "entry" } else { "entries" });
+        write!(f, "erases {least}{entries} {noun} in {namespaces} namespace{}", plural(namespaces))?;
+        if sealed > 0 {
+            write!(f, ", and any older ones in {sealed} sealed namespace{}", plural(sealed))?;
+        }
+        match &self.delayed_until {
+            Some(time) => write!(f, " at {time:.19}Z, unless you raise the retention before"),
+            None => write!(f, " at once"),
+        }
+    }
 }
 
 /// The new settings. The handler parses the duration, because an empty one must not count as 0.
@@ -209,6 +264,11 @@ pub struct ConfigRequest {
     /// How long deleted data is kept, including what is in the trash now. 0 turns the trash off.
     #[schemars(with = "DurationMs")]
     pub retention: Option<Value>,
+    /// Keep what a shorter retention hides for a day, during which a longer one brings it back. The
+    /// default is true with `safeguards`, or during such a delay.
+    pub delay: Option<Boolean>,
+    /// Count what would be erased, and change nothing. A GET is always a dry run.
+    pub dry_run: Option<Boolean>,
 }
 
 macro_rules! kinds {

@@ -1,12 +1,13 @@
 //! Generates, destroys and verifies the TOTP keys of entities.
 
 use conclave_barrier::{NamespaceId, Path, Transaction};
+use conclave_kernel::internal::trash_kept_ms;
 use conclave_kernel::endpoint::Context;
 use conclave_kernel::identity::entity;
 use conclave_kernel::internal::clock::is_future;
 use conclave_kernel::reserve::{self, Claim};
 use conclave_kernel::transaction::update;
-use conclave_kernel::{Error, Kernel, Response, errors, rows, trash};
+use conclave_kernel::{Error, Kernel, Response, errors, rows};
 use conclave_mount::Hint;
 use conclave_otp::barcode;
 use schemars::JsonSchema;
@@ -57,7 +58,7 @@ fn add(cx: &mut Context<'_>, method_id: &str, entity_id: &str) -> Result<Respons
         _ => Zeroizing::default(),
     };
     // A deleted method can return from the trash.
-    if keys.keys.len() >= settings::METHODS_MAX || trash::retention_ms(cx.tx)? == 0 {
+    if keys.keys.len() >= settings::METHODS_MAX || trash_kept_ms(cx.tx, cx.call.now_ms)? == 0 {
         keys.keys.retain(|key| settings.method(&key.method_id).is_some());
     }
     keys.keys.push(key);

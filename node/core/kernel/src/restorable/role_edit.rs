@@ -8,11 +8,12 @@ use conclave_mount::effects::Action;
 use serde_json::Value;
 
 use super::{Guard, Lifted, make_entry};
+use crate::trash_delay::trash_kept_ms;
 use crate::call::Call;
 use crate::mounts::MountRecord;
 use crate::routing::Target;
 use crate::transaction::aside;
-use crate::{Error, Kernel, Operation, trash};
+use crate::{Error, Kernel, Operation};
 
 /// Reads the call's path with and without the writes in `tx`, and writes a guard if it lost policies.
 pub(crate) async fn note_role_edit(
@@ -24,7 +25,7 @@ pub(crate) async fn note_role_edit(
     let Target::Mount { mount, view, path, route: Some(route), .. } = target else { return Ok(()) };
     let owner = path.strip_suffix("/policies").filter(|_| route.pattern.ends_with("/policies"));
     let is_shown = || target.effects(Operation::Read).is_some_and(|it| it.action == Action::Show);
-    if route.public || (owner.is_none() && !is_shown()) || trash::retention_ms(tx)? == 0 {
+    if route.public || (owner.is_none() && !is_shown()) || trash_kept_ms(tx, call.now_ms)? == 0 {
         return Ok(());
     }
     let path = owner.unwrap_or(path);

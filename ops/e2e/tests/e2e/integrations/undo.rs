@@ -100,4 +100,17 @@ fn the_cli_asks_only_on_a_terminal() {
         on_terminal("trash purge secret", answer);
         assert_eq!(entries(), left);
     }
+    api.ok("DELETE", "sys/auth/userpass", Value::Null);
+    assert!(!on_terminal("trash config -retention=3d", "n").contains("[y/N]"));
+    assert!(on_terminal("trash config -retention=0 -dry-run", "y").contains("Dry run"));
+    let question = "erases 1 entry in 1 namespace at once. Continue? [y/N]";
+    assert!(on_terminal("trash config -retention=0", "n").contains(question));
+    assert_eq!(entries(), 1);
+    on_terminal("trash config -retention=0 -delay", "y");
+    assert_eq!(entries(), 0);
+    let shown = on_terminal("trash config", "");
+    let (_, command) = shown.trim().split_once("with: conclave ").unwrap();
+    on_terminal(command, "");
+    assert_eq!(entries(), 1);
+    assert!(on_terminal("trash config -retention=0 -yes", "").contains("this retention erases 1"));
 }

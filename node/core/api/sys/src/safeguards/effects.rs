@@ -55,4 +55,10 @@ const EFFECTS: &[Row] = &[
         off: "It fails until you free space",
         on: "Older backups are deleted to make room",
     },
+    Row {
+        name: "shorter-trash-retention",
+        when: "`trash config` shortens the retention",
+        off: "Older entries are erased at once, unless you pass `-delay`",
+        on: "They are hidden, and erased after a day, unless you pass `-delay=false`",
+    },
 ];

@@ -7,13 +7,13 @@ use std::collections::BTreeSet;
 
 use conclave_barrier::{NamespaceId, Transaction};
 use conclave_kernel::expiration::is_below;
-use conclave_kernel::internal::clock;
+use conclave_kernel::internal::{clock, trash_kept_ms};
 use conclave_kernel::mounts::disabled;
 use conclave_kernel::namespaces::NamespaceRecord;
 use conclave_kernel::pause::Pause;
 use conclave_kernel::restorable::Guard;
 use conclave_kernel::transaction::{ROWS_MAX, begin, read_each, update};
-use conclave_kernel::trash::{self, Entry, id_prefix};
+use conclave_kernel::trash::{Entry, id_prefix};
 use conclave_kernel::{Error, ErrorCode, Kernel, errors, rows};
 use conclave_policy::Capability;
 use conclave_routes::trash::{Kind, LIST};
@@ -364,8 +364,8 @@ pub(super) async fn sweep(kernel: &Kernel, namespace: NamespaceId) -> Result<(),
     }
     let (_, now_ms) = begin(&kernel.barrier).await?;
     let end = |tx: &mut Transaction| {
-        let now_ms = clock::erasure_ms_at(tx, now_ms)?;
-        trash::retention_ms(tx).map(|ms| id_prefix(now_ms.saturating_sub(ms + 2 * LEAD_MS_MAX)))
+        let erasure_ms = clock::erasure_ms_at(tx, now_ms)?;
+        trash_kept_ms(tx, now_ms).map(|ms| id_prefix(erasure_ms.saturating_sub(ms + 2 * LEAD_MS_MAX)))
     };
     let bound = end(tx)?;
     let ids = index::ids(tx, GUARDS, ""..bound.as_str(), Order::OldestFirst, ROWS_MAX)?;

@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use conclave_barrier::Transaction;
-use conclave_kernel::internal::clock;
+use conclave_kernel::internal::{clock, trash_kept_ms};
 use conclave_kernel::trash::{self, Entry};
 use conclave_kernel::{Error, cluster_secrets, errors, restorable, rows};
 
@@ -49,8 +49,24 @@ pub(super) fn dating(entry: &Entry) -> Entry {
 /// Returns the bound that separates expired entries from restorable ones. IDs sort by time, and
 /// every ID below it has expired. During a clock hold, no more entries expire.
 pub(super) fn first_unexpired(tx: &mut Transaction, now_ms: u64) -> Result<String, Error> {
+    let retention_ms = trash::retention_ms(tx)?;
+    first_within(tx, now_ms, retention_ms)
+}
+
+/// Returns the bound below which entries are erased. During a delay, it is below [`first_unexpired`].
+pub(super) fn first_kept(tx: &mut Transaction, now_ms: u64) -> Result<String, Error> {
+    let kept_ms = trash_kept_ms(tx, now_ms)?;
+    first_within(tx, now_ms, kept_ms)
+}
+
+/// Returns the bound that this retention would have.
+pub(super) fn first_within(
+    tx: &mut Transaction,
+    now_ms: u64,
+    retention_ms: u64,
+) -> Result<String, Error> {
     let now_ms = clock::erasure_ms_at(tx, now_ms)?;
-    Ok(match trash::retention_ms(tx)? {
+    Ok(match retention_ms {
         0 => END.into(),
         retention_ms => {
             trash::id_prefix((now_ms + 1).saturating_sub(retention_ms).max(expired_ms(tx)?))
@@ -58,11 +74,11 @@ pub(super) fn first_unexpired(tx: &mut Transaction, now_ms: u64) -> Result<Strin
     })
 }
 
-/// Records up to which time entries have expired under the current retention. Raising the retention
-/// then cannot revive those that are not erased yet.
+/// Records up to which time entries have become due for erasure. Raising the retention then cannot
+/// revive those that are not erased yet.
 pub(super) fn settle_expiry(tx: &mut Transaction, now_ms: u64) -> Result<(), Error> {
-    let now_ms = clock::erasure_ms_at(tx, now_ms)?;
-    let time_ms = now_ms.saturating_sub(trash::retention_ms(tx)?).max(expired_ms(tx)?);
+    let kept_ms = trash_kept_ms(tx, now_ms)?;
+    let time_ms = clock::erasure_ms_at(tx, now_ms)?.saturating_sub(kept_ms).max(expired_ms(tx)?);
     cluster_secrets::put(tx, trash::EXPIRED_RECORD, &time_ms.to_be_bytes())
 }
 

@@ -65,7 +65,7 @@ pub async fn sweep(kernel: &Kernel, namespace: NamespaceId) -> Result<(), Error>
     while let Some(batch) = pending.pop() {
         let step = |tx: &mut Transaction, now_ms| {
             kernel.enter(tx, namespace)?;
-            let end = index::first_unexpired(tx, now_ms)?;
+            let end = index::first_kept(tx, now_ms)?;
             for id in batch.iter().filter(|id| **id < end) {
                 let Some(entry) = index::load(tx, id)? else { continue };
                 erase(kernel, tx, &entry, now_ms)?;
@@ -95,7 +95,7 @@ async fn expired(kernel: &Kernel, namespace: NamespaceId) -> Result<Vec<String>,
     }
     // On an idle cluster, only a read barrier has the current time.
     let (_, now_ms) = begin(&kernel.barrier).await?;
-    let end = index::first_unexpired(&mut tx, now_ms)?;
+    let end = index::first_kept(&mut tx, now_ms)?;
     index::ids(&mut tx, index::ENTRIES, ""..end.as_str(), Order::OldestFirst, ROUND_ENTRIES)
 }
 

@@ -10,6 +10,7 @@ mod identity;
 mod items;
 mod permissions;
 mod quotas;
+mod retention;
 mod usage;
 
 use std::sync::Arc;

@@ -5,8 +5,8 @@ use std::cmp::Reverse;
 use clap::{Args, Subcommand};
 use conclave_routes::fields::Boolean;
 use conclave_routes::trash::{
-    self as routes, AllowLoginsRequest, ConfigRequest, Delay, Entry, ListRequest, NamespaceUsage, Page,
-    PurgeRequest, RestoreRequest, Restored, UsageRequest,
+    self as routes, AllowLoginsRequest, ConfigRequest, Delay, Entry, ListRequest, NamespaceUsage,
+    Page, PurgeRequest, RestoreRequest, Restored, UsageRequest,
 };
 use conclave_routes::{Call, Route};
 use serde::Serialize;
@@ -310,7 +310,9 @@ impl Config {
             let call = routes::READ_CONFIG.call(&[], &request);
             let found = api.send("counting what the retention would erase", &call).await;
             let erasure = match found {
-                Ok(Typed { data: routes::Config { erasure: Some(erasure), .. }, .. }) => Some(erasure),
+                Ok(Typed { data: routes::Config { erasure: Some(erasure), .. }, .. }) => {
+                    Some(erasure)
+                }
                 Ok(_) if needs_support => return Err(Failure::Server(NO_DRY_RUN.into())),
                 Err(failure) if needs_support => return Err(failure),
                 // The server is older, or the token may only write the setting.

@@ -5,7 +5,9 @@
 use std::sync::Arc;
 
 use conclave_audit::internal::{keep_in_full, log_unauthenticated};
-use conclave_audit::{Audit, DeferredLines, HashKey, MountPart, NamespacePart, Record, RequestPart, ResponsePart};
+use conclave_audit::{
+    Audit, DeferredLines, HashKey, MountPart, NamespacePart, Record, RequestPart, ResponsePart,
+};
 use conclave_kernel::Error;
 use conclave_kernel::audit_devices::{AuditSinks, OpenDevices, WantedDevice};
 use conclave_kernel::ids::format_uuid;

@@ -7,10 +7,10 @@ pub use conclave_kernel::{cluster_secrets, transaction::update};
 pub use conclave_sys_api::internal::{Recoverability, RecoverabilityHost};
 pub use conclave_sys_api::internal::{is_rekey_update, keep_cluster_response, parse_fetch};
 
+pub use crate::ceremony_audit::end_ceremony_step;
 pub use crate::restore::{
     BACKUP_STATUS_PREFIX, Merged, PROOFS_RECORD, Replacing, describe_contents, merge,
 };
-pub use crate::ceremony_audit::end_ceremony_step;
 pub use crate::rollback::without_key_names;
 
 pub use conclave_kernel::internal::audit_anchors::SavedAnchors;

@@ -75,7 +75,13 @@ impl Throttle {
     }
 
     /// Charges `bytes` to the budget, or else counts the request in the summary.
-    pub(crate) fn admit(&self, bytes: usize, origin: &Origin, now: Duration, now_ms: u64) -> Verdict {
+    pub(crate) fn admit(
+        &self,
+        bytes: usize,
+        origin: &Origin,
+        now: Duration,
+        now_ms: u64,
+    ) -> Verdict {
         let mut state = self.state();
         let refill = now.saturating_sub(state.charged_at).as_secs_f64() * self.bytes_per_second;
         state.used_bytes = (state.used_bytes - refill).max(0.0);

@@ -12,11 +12,11 @@ use conclave_barrier::ledger::LedgerError;
 use conclave_barrier::{NamespaceId, Path, Transaction};
 use conclave_records::internal::clock::{self, ClockHold, SetBack, SetBacks};
 
-use crate::trash_delay::TrashDelay;
 use crate::engine_host::jobs;
 use crate::mounts::{MountRecord, MountStorage, disabled};
 use crate::policy_store::{self, PolicyRecord};
 use crate::transaction::{self, READ_BATCH, update};
+use crate::trash_delay::TrashDelay;
 use crate::{Error, ErrorCode, Kernel, cluster_secrets, errors, leases, rows, tokens, trash};
 
 /// How long a set-back waits for running jobs, which would schedule their next run by the old time.

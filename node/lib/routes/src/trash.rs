@@ -193,7 +193,8 @@ pub struct NamespaceUsage {
 /// Reads the cluster's retention. With a `retention`, it is the dry run of [`WRITE_CONFIG`].
 pub const READ_CONFIG: Route<ConfigRequest, Config> = Route::new(Method::Get, "sys/config/trash");
 /// Sets the cluster's retention. Only a dry run returns data.
-pub const WRITE_CONFIG: Route<ConfigRequest, Config> = Route::new(Method::Post, READ_CONFIG.pattern);
+pub const WRITE_CONFIG: Route<ConfigRequest, Config> =
+    Route::new(Method::Post, READ_CONFIG.pattern);
 
 /// The settings of the trash.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -246,8 +247,15 @@ impl fmt::Display for Erasure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let plural = |count| if count == 1 { "" } else { "s" };
         let Self { entries, namespaces, sealed_namespaces: sealed, .. } = *self;
-        let (least, noun) = (if self.more { "at least " } else { "" }, if entries == 1 { "entry" } else { "entries" });
-        write!(f, "erases {least}{entries} {noun} in {namespaces} namespace{}", plural(namespaces))?;
+        let (least, noun) = (
+            if self.more { "at least " } else { "" },
+            if entries == 1 { "entry" } else { "entries" },
+        );
+        write!(
+            f,
+            "erases {least}{entries} {noun} in {namespaces} namespace{}",
+            plural(namespaces)
+        )?;
         if sealed > 0 {
             write!(f, ", and any older ones in {sealed} sealed namespace{}", plural(sealed))?;
         }

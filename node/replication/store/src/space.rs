@@ -59,6 +59,17 @@ impl SpaceBudget {
         self.free_bytes.saturating_sub(self.live_bytes)
     }
 
+    /// The space beyond the reserve and the next snapshot, if it is less than the reserve plus a
+    /// quarter of the live data. It includes what compaction can free, because a healthy node uses
+    /// its spare space for the log.
+    #[must_use]
+    pub fn low_headroom_bytes(&self) -> Option<u64> {
+        let free_bytes =
+            self.free_bytes.saturating_add(self.optional_bytes() + self.snapshot_gain_bytes());
+        let bytes = free_bytes.saturating_sub(self.live_bytes + self.reserve_bytes);
+        (bytes < self.reserve_bytes + self.live_bytes / 4).then_some(bytes)
+    }
+
     /// How much can be written before writes must wait for compaction.
     #[must_use]
     pub fn room_bytes(&self) -> u64 {

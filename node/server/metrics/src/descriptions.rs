@@ -128,6 +128,9 @@ const COUNTERS: &[Description] = &[
     ("conclave_audit_records_total", Unit::Count, "Audit records written"),
     ("conclave_audit_refusals_total", Unit::Count, "Requests that no audit device could log"),
     ("conclave_audit_missed_records_total", Unit::Count, "Records that an audit device missed"),
+    ("conclave_audit_summarized_requests_total", Unit::Count, "Requests logged only in a summary"),
+    ("conclave_audit_young_files_deleted_total", Unit::Count, "Audit files deleted too early"),
+    ("conclave_audit_young_files_ratio", Unit::Count, "Young audit files, as a part of the limit"),
     ("conclave_core_quota_refusals_total", Unit::Count, "Requests rejected by a rate quota"),
     (
         "conclave_core_quota_refusals_unaudited_total",

@@ -5,6 +5,7 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use conclave_audit::internal::{RetentionStatus, retention_status};
 use conclave_audit::sinks::{self, AuditConfig, Destination};
 pub use conclave_audit::sinks::{
     DeviceConfig, DeviceConfigError, RawDevice, SocketAddress, Target,
@@ -65,6 +66,12 @@ impl AuditDevices {
             failures.push(format!("cannot reopen the audit log of device {path}: {cause}"));
         }
         failures
+    }
+
+    /// The path and status of each device that deletes old files.
+    pub(crate) fn retention_statuses(&self) -> Vec<(String, RetentionStatus)> {
+        let status = |it: &Arc<Device>| Some((it.options().path.clone(), retention_status(it)?));
+        self.running().values().filter_map(status).collect()
     }
 
     /// Drains and stops every device.

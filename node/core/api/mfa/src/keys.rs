@@ -1,10 +1,10 @@
 //! Generates, destroys and verifies the TOTP keys of entities.
 
 use conclave_barrier::{NamespaceId, Path, Transaction};
-use conclave_kernel::internal::trash_kept_ms;
 use conclave_kernel::endpoint::Context;
 use conclave_kernel::identity::entity;
 use conclave_kernel::internal::clock::is_future;
+use conclave_kernel::internal::trash_kept_ms;
 use conclave_kernel::reserve::{self, Claim};
 use conclave_kernel::transaction::update;
 use conclave_kernel::{Error, Kernel, Response, errors, rows};

@@ -61,7 +61,18 @@ impl FileSink {
             let (failed_at, is_full) = (None, false);
             retention.iter().for_each(|retention| retention.scan());
             Ok((
-                Self { path, mode, prefix, file, evicted, failed_at, rotation, retention, bytes, is_full },
+                Self {
+                    path,
+                    mode,
+                    prefix,
+                    file,
+                    evicted,
+                    failed_at,
+                    rotation,
+                    retention,
+                    bytes,
+                    is_full,
+                },
                 tail,
             ))
         })

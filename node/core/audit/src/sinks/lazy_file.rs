@@ -30,14 +30,20 @@ pub struct Destination {
 
 impl LazyFile {
     /// With `Err`, the sink always fails for that reason.
-    pub(super) fn new(destination: Result<Destination, String>, retention: Option<Arc<Retention>>) -> Self {
+    pub(super) fn new(
+        destination: Result<Destination, String>,
+        retention: Option<Arc<Retention>>,
+    ) -> Self {
         Self { destination, retention, open: None }
     }
 }
 
 impl Destination {
     /// Checks the restrictions and opens the file.
-    pub(super) async fn open(self, retention: Option<Arc<Retention>>) -> Result<(FileSink, Tail), SinkError> {
+    pub(super) async fn open(
+        self,
+        retention: Option<Arc<Retention>>,
+    ) -> Result<(FileSink, Tail), SinkError> {
         let Self { config, from_api } = self;
         let Target::File { path, mode } = config.target.clone() else {
             return Err(SinkError::Unusable("the audit device is not a file".into()));

@@ -8,11 +8,11 @@ use conclave_mount::effects::Action;
 use serde_json::Value;
 
 use super::{Guard, Lifted, make_entry};
-use crate::trash_delay::trash_kept_ms;
 use crate::call::Call;
 use crate::mounts::MountRecord;
 use crate::routing::Target;
 use crate::transaction::aside;
+use crate::trash_delay::trash_kept_ms;
 use crate::{Error, Kernel, Operation};
 
 /// Reads the call's path with and without the writes in `tx`, and writes a guard if it lost policies.

@@ -76,6 +76,10 @@ kinds! {
     KeyUnproven "key_unproven" Setup "If no copy of the key or the shares works, no backup can be restored.";
 
     // The audit log and disk space.
+    AuditLogFilling "audit_log_filling" Warning "Audit records may soon be deleted before their minimum age.";
+    AuditRecordsDeleted "audit_records_deleted" Critical "The audit log lacks requests that it should still have.";
+    AuditLogShort "audit_log_short" Warning "Requests from more than a day ago cannot be investigated on the node.";
+    DiskNearlyFull "disk_nearly_full" Warning "The node will soon refuse new data.";
 
     // Secrets, leases and other stored objects.
     RevocationFailing "revocation_failing" Warning "Credentials whose leases have ended still work.";

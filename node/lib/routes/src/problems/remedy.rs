@@ -37,6 +37,12 @@ pub enum Remedy {
     /// Presents a copy of the seal key, or the shares.
     ProveKey,
     // The audit log and disk space.
+    /// Lets a file device keep more records.
+    EnlargeAuditLog,
+    /// Acknowledges the loss of audit records by deleting the file that records it.
+    AcknowledgeAuditLoss { marker: String },
+    /// Gives a node more space, or erases data.
+    MakeRoom,
     // Secrets, leases and other stored objects.
     /// Retries the revocations of the mount with this accessor.
     RetryRevocations { accessor: String },
@@ -120,6 +126,24 @@ impl Remedy {
             Self::CreateRecoveryShares => backups::create_shares(),
             Self::ProveKey => backups::prove_key(),
             // The audit log and disk space.
+            Self::EnlargeAuditLog => (
+                "Stop the client that fills the log. If the load is normal, raise the device's \
+                 `rotate_max_files`, set its `rotate_min_age` to what you need, and restart the node."
+                    .into(),
+                None,
+            ),
+            Self::AcknowledgeAuditLoss { marker } => (
+                "Find out what filled the log, and raise the device's `rotate_max_files` if the load \
+                 was normal. Then run the command on the node, or wait a week."
+                    .into(),
+                Some(format!("rm -- {}", quoted(marker))),
+            ),
+            Self::MakeRoom => (
+                "Enlarge the node's volume, raise `data_bytes_max`, or delete data. Deleted data \
+                 frees its space only when you erase it with `conclave trash purge`."
+                    .into(),
+                None,
+            ),
             // Secrets, leases and other stored objects.
             Self::RetryRevocations { accessor } => stored::retry_revocations(accessor),
             Self::CorrectJob => stored::correct_job(),

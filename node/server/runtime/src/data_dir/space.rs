@@ -25,6 +25,8 @@ pub(crate) struct Space {
     free_bytes: AtomicU64,
     full: AtomicBool,
     missing_bytes: AtomicU64,
+    /// `u64::MAX` unless the headroom is low.
+    low_headroom_bytes: AtomicU64,
     /// For how many more measurements a recent compaction may still be deleting files.
     reclaiming_for: AtomicU32,
     /// Consecutive measurements in which the budget was deadlocked.
@@ -40,6 +42,7 @@ impl Space {
             free_bytes: AtomicU64::new(0),
             full: AtomicBool::new(false),
             missing_bytes: AtomicU64::new(0),
+            low_headroom_bytes: AtomicU64::new(u64::MAX),
             reclaiming_for: AtomicU32::new(0),
             deadlocked_for: AtomicU32::new(0),
             allowance: Allowance::default(),
@@ -79,6 +82,11 @@ impl Space {
     /// How much more space a full disk needs in order to accept writes again.
     pub(crate) fn missing_bytes(&self) -> u64 {
         self.missing_bytes.load(Ordering::Acquire)
+    }
+
+    /// [`SpaceBudget::low_headroom_bytes`], as last measured.
+    pub(crate) fn low_headroom_bytes(&self) -> Option<u64> {
+        Some(self.low_headroom_bytes.load(Ordering::Acquire)).filter(|bytes| *bytes < u64::MAX)
     }
 
     /// Delays a write of `bytes` until [`Self::is_full`] reflects enough of the earlier ones. Keep the
@@ -159,6 +167,8 @@ impl Space {
         metrics::gauge!("conclave_disk_full").set(f64::from(u8::from(full)));
         let missing_bytes = derive_missing(free_bytes, self.upcoming_bytes(), reserve_bytes);
         self.missing_bytes.store(missing_bytes, Ordering::Release);
+        let low_bytes = budget.and_then(|budget| budget.low_headroom_bytes());
+        self.low_headroom_bytes.store(low_bytes.unwrap_or(u64::MAX), Ordering::Release);
         self.full.store(full, Ordering::Release);
         match (was_full, full) {
             (false, true) => tracing::error!(

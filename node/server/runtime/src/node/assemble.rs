@@ -115,8 +115,12 @@ impl Node {
             );
             let housekeeper =
                 Housekeeper::new(&base, &metrics, &replica, &unsealer, &readiness, &status);
-            let problems =
-                ProblemReporter::new(Services { base: base.clone(), schedules: schedules.clone() });
+            let problems = ProblemReporter::new(Services {
+                auditor: auditor.clone(),
+                replica: replica.clone(),
+                base: base.clone(),
+                schedules: schedules.clone(),
+            });
             Self {
                 proofs: Proofs::host(&base, &schedules, &ceremonies),
                 tickets: Tickets::new(&base, &topology, &auditor),

@@ -5,11 +5,15 @@ use std::sync::Arc;
 use conclave_routes::problems::Finding;
 
 use super::phase;
+use crate::auditor::Auditor;
 use crate::backups::BackupScheduler;
 use crate::base::Base;
+use crate::replica::Replica;
 
 /// The services that checks read. Add the one that a new check needs.
 pub(crate) struct Services {
+    pub(crate) auditor: Arc<Auditor>,
+    pub(crate) replica: Arc<Replica>,
     pub(crate) base: Arc<Base>,
     pub(crate) schedules: Arc<BackupScheduler>,
 }
@@ -27,5 +31,7 @@ pub(super) const CHECKS: &[Check] = &[
     // Backups and keys.
     |node| node.schedules.node_findings(),
     // The audit log and disk space.
+    super::space::audit_logs,
+    super::space::disk,
     // Readiness of the installation.
 ];

@@ -2,6 +2,7 @@
 
 mod checks;
 mod phase;
+mod space;
 
 use std::sync::Arc;
 use std::time::Duration;

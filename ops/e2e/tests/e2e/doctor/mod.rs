@@ -6,6 +6,7 @@ mod program;
 mod table;
 
 mod command;
+mod space;
 pub(crate) mod stored;
 
 pub(crate) use program::{Doctor, Problem};

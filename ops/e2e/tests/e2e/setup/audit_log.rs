@@ -16,9 +16,10 @@ fn the_log_stays_bounded_and_verifiable_also_after_a_crash_in_a_rotation() {
     machine.edit_config("= 2\n", "= 20000\n");
     let (log, copy) = (machine.path("logs/audit.log"), machine.path("logs/audit.log.20260101"));
     fs::write(&copy, "the operator's").unwrap();
+    let marker = machine.path("logs/.audit.log.deleted-early");
     let files = || {
         let all = fs::read_dir(machine.path("logs")).unwrap().map(|it| it.unwrap().path());
-        BTreeSet::from_iter(all.filter(|path| *path != log && *path != copy))
+        BTreeSet::from_iter(all.filter(|path| ![&log, &copy, &marker].contains(&path)))
     };
     let server = machine.start();
     let anna = machine.accept(text(&printed["link"]));
@@ -27,6 +28,7 @@ fn the_log_stays_bounded_and_verifiable_also_after_a_crash_in_a_rotation() {
     }
     drop(server);
     assert!(files().len() == 9 && !machine.path("logs/audit.log.r00000001").exists());
+    assert!(marker.exists(), "setup sets a minimum age");
     assert!(copy.exists() && files().iter().all(|it| it.metadata().unwrap().len() < 40_000));
 
     fs::rename(&log, machine.path("logs/audit.log.r00009999")).unwrap();

@@ -2,12 +2,12 @@
 //! restricted it. All functions read the state before the change.
 
 use conclave_barrier::Transaction;
-use conclave_kernel::internal::trash_kept_ms;
+use conclave_kernel::Error;
 use conclave_kernel::endpoint::Context;
 use conclave_kernel::identity::{ENTITIES, ENTITY_ALIASES, GROUP_ALIASES, GROUPS, membership};
+use conclave_kernel::internal::trash_kept_ms;
 use conclave_kernel::restorable::{self, Guard, Holder, Lifted};
 use conclave_kernel::transaction::aside;
-use conclave_kernel::{Error};
 
 use super::path;
 
@@ -72,7 +72,9 @@ impl Removal {
         name: &str,
     ) -> Result<(), Error> {
         let Self { policies, member_ids } = self;
-        if (policies.is_empty() && member_ids.is_empty()) || trash_kept_ms(cx.tx, cx.call.now_ms)? == 0 {
+        if (policies.is_empty() && member_ids.is_empty())
+            || trash_kept_ms(cx.tx, cx.call.now_ms)? == 0
+        {
             return Ok(());
         }
         let tx = &mut aside(&cx.kernel.barrier, cx.tx);

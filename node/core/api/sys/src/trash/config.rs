@@ -20,7 +20,10 @@ const REVIVED: &str =
     "the cluster is paused, so expired entries that were not erased yet may be restorable again";
 
 /// Reads the settings. With a `retention`, it is the dry run of [`write`].
-pub(super) async fn read(cx: &mut Context<'_>, query: ConfigRequest) -> Result<Data<Config>, Error> {
+pub(super) async fn read(
+    cx: &mut Context<'_>,
+    query: ConfigRequest,
+) -> Result<Data<Config>, Error> {
     let erasure = match query.retention.is_some() || query.delay.is_some() {
         true => Some(Change::of(cx, &query)?.erasure(cx).await?),
         false => None,
@@ -33,7 +36,10 @@ pub(super) async fn read(cx: &mut Context<'_>, query: ConfigRequest) -> Result<D
     Data::new(&Config { retention: trash::retention_ms(cx.tx)? / 1000, delay, erasure })
 }
 
-pub(super) async fn write(cx: &mut Context<'_>, body: ConfigRequest) -> Result<Data<Config>, Error> {
+pub(super) async fn write(
+    cx: &mut Context<'_>,
+    body: ConfigRequest,
+) -> Result<Data<Config>, Error> {
     let change = Change::of(cx, &body)?;
     if matches!(body.dry_run, Some(Boolean(true))) {
         return read(cx, body).await;
@@ -71,7 +77,8 @@ impl Change {
         if retention_ms > 0 {
             cx.kernel.require_feature_level(trash::LEVEL, "the trash")?;
         }
-        let (current, previous_ms) = (TrashDelay::at(cx.tx, now_ms)?, trash_kept_ms(cx.tx, now_ms)?);
+        let (current, previous_ms) =
+            (TrashDelay::at(cx.tx, now_ms)?, trash_kept_ms(cx.tx, now_ms)?);
         let is_wanted = match request.delay {
             Some(Boolean(is_wanted)) => is_wanted,
             None => current.is_some() || safeguards::is_on(cx.tx)?,
@@ -103,8 +110,10 @@ impl Change {
                 Err(error) if error.code == ErrorCode::Sealed => erasure.sealed_namespaces += 1,
                 entered => {
                     entered?;
-                    let (range, left) = (start.as_str()..end.as_str(), COUNTED_MAX - erasure.entries);
-                    let count = index::ids(tx, index::ENTRIES, range, Order::OldestFirst, left)?.len();
+                    let (range, left) =
+                        (start.as_str()..end.as_str(), COUNTED_MAX - erasure.entries);
+                    let count =
+                        index::ids(tx, index::ENTRIES, range, Order::OldestFirst, left)?.len();
                     erasure.entries += count;
                     erasure.namespaces += usize::from(count > 0);
                 }

@@ -365,7 +365,8 @@ pub(super) async fn sweep(kernel: &Kernel, namespace: NamespaceId) -> Result<(),
     let (_, now_ms) = begin(&kernel.barrier).await?;
     let end = |tx: &mut Transaction| {
         let erasure_ms = clock::erasure_ms_at(tx, now_ms)?;
-        trash_kept_ms(tx, now_ms).map(|ms| id_prefix(erasure_ms.saturating_sub(ms + 2 * LEAD_MS_MAX)))
+        trash_kept_ms(tx, now_ms)
+            .map(|ms| id_prefix(erasure_ms.saturating_sub(ms + 2 * LEAD_MS_MAX)))
     };
     let bound = end(tx)?;
     let ids = index::ids(tx, GUARDS, ""..bound.as_str(), Order::OldestFirst, ROWS_MAX)?;

@@ -108,7 +108,7 @@ async fn links_and_special_files_are_rejected() {
     Command::new("mkfifo").arg(at("pipe")).status().unwrap();
     for path in [at("link"), at("folder"), at("pipe"), "/dev/zero".into(), at("no/such")] {
         let destination = Destination { config: file_config(&path), from_api: None };
-        let outcome = destination.open().await;
+        let outcome = destination.open(None).await;
         let error = outcome.err().expect("it is refused").to_string();
         assert!(error.contains("cannot be used"), "{error}");
     }

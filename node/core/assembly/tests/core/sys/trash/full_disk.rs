@@ -90,7 +90,9 @@ fn what_was_deleted_can_be_restored_when_there_is_space() {
     let _ = finish(bench.core.maintain());
     set_level(&bench, Level::Free);
     bench.maintain(4);
-    for path in objects.into_iter().chain(["team", "auth/gate", "secret", "transit/keys/k", "old/a"]) {
+    for path in
+        objects.into_iter().chain(["team", "auth/gate", "secret", "transit/keys/k", "old/a"])
+    {
         restore(&bench, path).unwrap();
     }
     assert_eq!(bench.read("old/a").unwrap()["a"], 1);
@@ -114,7 +116,9 @@ fn an_operators_copies_in_the_trash_are_rationed_and_leave_a_way_out() {
     bench.delete("sys/mounts/secret").unwrap();
     post(&bench, "sys/trash/purge/secret", json!({}));
     post(&bench, "sys/config/trash", json!({"retention": 0}));
-    (50..100).for_each(|n| drop(bench.delete(&format!("old/{n}")).unwrap()));
+    for n in 50..100 {
+        bench.delete(&format!("old/{n}")).unwrap();
+    }
 }
 
 #[test]

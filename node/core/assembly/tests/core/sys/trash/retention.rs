@@ -34,7 +34,8 @@ fn listed(bench: &Bench) -> usize {
 #[test]
 fn a_dry_run_and_the_warning_count_the_entries_of_all_namespaces() {
     let bench = with_entries();
-    for (retention, entries, namespaces) in [("30d", 0, 0), ("3d", 0, 0), ("1d", 3, 2), ("0", 4, 2)] {
+    for (retention, entries, namespaces) in [("30d", 0, 0), ("3d", 0, 0), ("1d", 3, 2), ("0", 4, 2)]
+    {
         let shown = post(&bench, CONFIG, json!({"retention": retention, "dry_run": true}));
         let expected = json!({
             "delayed_until": null, "entries": entries, "more": false, "namespaces": namespaces,

@@ -5,7 +5,9 @@
 //! their debug output prints frames and headers, which may contain secrets.
 
 pub(crate) mod loggers;
+mod line;
 mod monitor;
+pub(crate) mod setup;
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -15,15 +17,12 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use bytes::Bytes;
 pub use conclave_config::{LogFormat, LogLevel};
-use conclave_json_log::WithVaultKeys;
 use futures::stream::BoxStream;
 use rustix::fs::{Access, access};
 use tracing::{Level, Metadata};
 use tracing_subscriber::fmt::MakeWriter;
 use tracing_subscriber::fmt::writer::OptionalWriter;
-use tracing_subscriber::layer::SubscriberExt as _;
-use tracing_subscriber::util::SubscriberInitExt as _;
-use tracing_subscriber::{EnvFilter, Layer, Registry, fmt, reload};
+use tracing_subscriber::{EnvFilter, Registry, reload};
 
 use loggers::{LOGGERS, filter_for, logger_of};
 
@@ -199,22 +198,5 @@ static INSTALLED: OnceLock<LogControl> = OnceLock::new();
 /// # Errors
 /// [`LoggingError::Installed`] if a subscriber is already installed.
 pub fn install(format: LogFormat, level: LogLevel) -> Result<LogControl, LoggingError> {
-    let (filter, control) = reload::Layer::new(filter_for(level));
-    let outputs = Outputs::default();
-    outputs.lock().configured = level;
-    let lines: Box<dyn Layer<_> + Send + Sync> = match format {
-        LogFormat::Text => fmt::layer().with_writer(outputs.clone()).with_ansi(false).boxed(),
-        LogFormat::Json => fmt::layer()
-            .json()
-            .map_event_format(|format| WithVaultKeys::new(format, logger_of))
-            .with_writer(outputs.clone())
-            .boxed(),
-    };
-    tracing_subscriber::registry()
-        .with(filter)
-        .with(lines)
-        .with(outputs.clone())
-        .try_init()
-        .map_err(|_| LoggingError::Installed)?;
-    Ok(INSTALLED.get_or_init(|| LogControl { filter: control, outputs }).clone())
+    setup::install(format, level, false)
 }

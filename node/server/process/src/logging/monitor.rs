@@ -1,20 +1,15 @@
 //! Streams the log to `sys/monitor` clients, in Vault's line formats.
 
-use std::fmt::Write as _;
-
 use bytes::Bytes;
-use conclave_ports::Clock as _;
-use conclave_system::SystemClock;
 use futures::StreamExt as _;
 use futures::stream::{self, BoxStream};
-use serde_json::{Map, Value};
 use tokio::sync::mpsc;
-use tracing::field::Field;
 use tracing::{Event, Subscriber};
 use tracing_subscriber::Layer;
 use tracing_subscriber::layer::Context;
 
-use super::{LogControl, LogFormat, LogLevel, Outputs, logger_of};
+use super::line::Line;
+use super::{LogControl, LogFormat, LogLevel, Outputs};
 
 /// One client that follows the log.
 pub(super) struct Monitor {
@@ -65,9 +60,7 @@ impl<S: Subscriber> Layer<S> for Outputs {
         if !self.lock().monitors.iter().any(|monitor| level <= monitor.level) {
             return;
         }
-        let logger = logger_of(event.metadata().target());
-        let mut line = Line { level, logger, message: String::new(), fields: Map::new() };
-        event.record(&mut line);
+        let line = Line::of(event);
         for monitor in self.lock().monitors.iter_mut().filter(|monitor| level <= monitor.level) {
             monitor.send(&line);
         }
@@ -84,56 +77,9 @@ impl Monitor {
         };
         let mut text = String::new();
         if let dropped @ 1.. = std::mem::take(&mut self.dropped) {
-            let message = format!("the monitor dropped {dropped} lines");
-            let (level, fields) = (LogLevel::Warn, Map::new());
-            text = Line { level, logger: "runtime", message, fields }.render(self.format);
+            text = Line::warning(format!("the monitor dropped {dropped} lines")).render(self.format);
         }
         room.send((text + &line.render(self.format)).into());
-    }
-}
-
-struct Line {
-    level: LogLevel,
-    logger: &'static str,
-    message: String,
-    fields: Map<String, Value>,
-}
-
-impl Line {
-    fn render(&self, format: LogFormat) -> String {
-        let time = conclave_mount::format_time(SystemClock.wall_ms());
-        let (level, logger, message) = (self.level.name(), self.logger, self.message.as_str());
-        if format == LogFormat::Json {
-            let mut object = self.fields.clone();
-            let own = [
-                ("@level", level),
-                ("@message", message),
-                ("@module", logger),
-                ("@timestamp", &time),
-            ];
-            object.extend(own.map(|(name, value)| (name.to_owned(), value.into())));
-            return format!("{}\n", Value::Object(object));
-        }
-        let level = format!("[{}]", level.to_uppercase());
-        let message = message.replace(char::is_control, " ");
-        let mut text = format!("{time} {level:<7} {logger}: {message}");
-        for (number, (name, value)) in self.fields.iter().enumerate() {
-            let _ = write!(text, "{} {name}={value}", if number == 0 { ":" } else { "" });
-        }
-        text + "\n"
-    }
-}
-
-impl tracing::field::Visit for Line {
-    fn record_str(&mut self, field: &Field, value: &str) {
-        match field.name() {
-            "message" => value.clone_into(&mut self.message),
-            name => drop(self.fields.insert(name.to_owned(), value.into())),
-        }
-    }
-
-    fn record_debug(&mut self, field: &Field, value: &dyn std::fmt::Debug) {
-        self.record_str(field, &format!("{value:?}"));
     }
 }
 

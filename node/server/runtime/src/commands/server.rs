@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use conclave_process::internal::install_log_as_vault;
 use anyhow::Context;
 use futures::FutureExt;
 use futures::future::{join_all, try_join_all};
@@ -93,7 +94,8 @@ async fn start(arguments: Arguments, plugins: Plugins) -> anyhow::Result<()> {
     // start-up ends.
     let hangup = signal(SignalKind::hangup())?;
     let mut config = arguments.load()?;
-    let logging = logging::install(config.log_format, config.log_level)?;
+    let install = if config.emulate_vault { install_log_as_vault } else { logging::install };
+    let logging = install(config.log_format, config.log_level)?;
     if !arguments.verify_only {
         if config.storage.kind != StorageKind::InMemory {
             check_owner(&config.storage.path)?;

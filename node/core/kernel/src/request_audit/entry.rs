@@ -10,6 +10,7 @@ use conclave_audit::{
     Record, RequestPart, ResponsePart, TokenPart, WrapPart,
 };
 use conclave_mount::effects::Action;
+use conclave_mount::Reason;
 use serde::Deserialize;
 
 use super::AuditContext;
@@ -49,6 +50,7 @@ pub(crate) struct Entry {
     remote_address: String,
     remote_port: u16,
     field_cache: FieldCache,
+    emulates_vault: bool,
 }
 
 struct Decision {
@@ -120,6 +122,7 @@ impl Entry {
     pub(super) fn complete(mut self, audit: &AuditContext<'_>) -> Self {
         self.field_cache.set_state_age_ms(audit.local.and_then(|local| local.age_ms).unwrap_or(0));
         self.remote_port = audit.port;
+        self.emulates_vault = audit.kernel.emulates_vault();
         if let Some(token) = self.caller.as_ref().filter(|token| token.entity_id.is_empty()) {
             self.client_id = audit.kernel.client_ids.of(token);
         }
@@ -190,6 +193,7 @@ impl Entry {
             remote_address: request.client.map(client::address).unwrap_or_default(),
             remote_port: 0,
             field_cache,
+            emulates_vault: false,
         }
     }
 
@@ -228,7 +232,7 @@ impl Entry {
                 header_rules: Some(header_rules),
                 ..RequestPart::default()
             },
-            error: refusal.error,
+            error: if refusal.lacks_route && self.emulates_vault { NO_ROUTE } else { refusal.error },
             alarm: refusal.alarm,
             forwarded_from: &request.forwarded_from,
             told: Some(&self.field_cache),
@@ -297,7 +301,12 @@ impl Mounted {
 pub(crate) struct Refusal<'a> {
     error: &'a str,
     alarm: &'a str,
+    /// Whether nothing is mounted at the path.
+    lacks_route: bool,
 }
+
+/// The `error` that Vault logs for a path without a route. Parsers match it, and group by it.
+const NO_ROUTE: &str = "1 error occurred:\n\t* unsupported path\n\n";
 
 /// The response that the caller is about to receive.
 pub(crate) struct AuditedResponse<'a> {
@@ -321,7 +330,8 @@ impl<'a> AuditedResponse<'a> {
             "" => "not found",
             message => message,
         };
-        Refusal { error: text, alarm: error.alarm.unwrap_or_default() }
+        let lacks_route = Reason::from_wire(error.code, text) == Some(Reason::MissingRoute);
+        Refusal { error: text, alarm: error.alarm.unwrap_or_default(), lacks_route }
     }
 
     pub(crate) fn part(&self) -> ResponsePart<'_> {

@@ -1,5 +1,6 @@
 //! Items for the other crates of this workspace. They are outside the compatibility promise.
 
+pub use conclave_kernel::internal::activity;
 pub use conclave_kernel::internal::clock;
 pub use conclave_kernel::internal::{CaStep, api_ca};
 pub use conclave_kernel::internal::{ancestry, lineage, safeguards};

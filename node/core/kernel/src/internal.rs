@@ -8,6 +8,11 @@ pub use conclave_records::internal::namespace_rekey_response;
 pub use conclave_records::internal::{lineage, safeguards};
 
 pub use crate::attachments::attachment;
+/// The counts of operations that a node exports while it emulates Vault.
+pub mod activity {
+    pub use crate::counting::{Event, Series, count, count_on_commit, report};
+}
+
 pub use crate::endpoint::typed::{Data, data_of, typed};
 pub use crate::engine_host::failing::{FailingJob, visit_job_failures};
 pub use crate::engine_host::trial::admit_new_key;

@@ -15,6 +15,7 @@ use futures::future::BoxFuture;
 use zeroize::Zeroizing;
 
 use crate::acl_cache::AclCache;
+use crate::activity::Activity;
 use crate::audit_devices::client::ClientIds;
 use crate::audit_devices::{AuditDevices, AuditSinks};
 use crate::call_journal::CallJournal;
@@ -109,6 +110,7 @@ pub struct Kernel {
     /// Encoded lockout buckets with the logins that failed while this node was cut off.
     pub(crate) local_lockouts: Mutex<BTreeMap<u16, Vec<u8>>>,
     pub(crate) client_ids: ClientIds,
+    pub(crate) activity: Arc<Activity>,
     /// Rate-limits unauthenticated root token generation and rekey requests.
     pub ceremony_limiter: CeremonyLimiter,
     /// The PGP keys of the key ceremonies in progress.
@@ -175,6 +177,7 @@ impl Kernel {
             erase_cursor: AtomicUsize::default(),
             local_lockouts: Mutex::default(),
             client_ids: ClientIds::default(),
+            activity: Arc::new(Activity::new(operator.emulates_vault())),
             ceremony_limiter: CeremonyLimiter::default(),
             recipients: Recipients::default(),
             events_epoch: AtomicU64::default(),

@@ -36,6 +36,7 @@ pub mod wrapping;
 
 // Leases, jobs and background work.
 pub mod cleanup;
+mod counting;
 mod engine_host;
 pub mod events;
 pub mod leases;
@@ -58,6 +59,7 @@ pub mod join_tokens;
 pub mod spent_codes;
 
 // The state that everything above shares.
+mod activity;
 mod attachments;
 pub mod kernel;
 pub mod observer;

@@ -31,6 +31,7 @@ use futures::future::BoxFuture;
 use crate::call::{Approval, Call, NO_APPROVAL, Progress, STEP_APPROVAL};
 use crate::canonical::CanonicalPath;
 use crate::control_group::HeldRequest;
+use crate::counting::RouteTimer;
 use crate::endpoint::{Endpoint, StepRunner};
 use crate::kernel::{CoreParts, WorkloadTokenSigner};
 use crate::login::SecondFactor;
@@ -102,16 +103,21 @@ async fn attempt<'a>(
         deferred,
         approved,
     };
+    let timer = RouteTimer::start(kernel);
     let (result, follow_up) = dispatch::dispatch(run, &call, &target, &mut tx).await?;
 
     // 5. Wrap the response and commit.
     let outcome = if !follow_up.is_read && follow_up.awaits_data() {
-        Box::pin(issue::commit_and_issue(run, &call, result, tx, follow_up, lock)).await?
+        Box::pin(issue::commit_and_issue(run, &call, result, tx, follow_up, lock)).await
     } else {
         let result = wrapping::wrap_if_requested(kernel, &call, result, &mut tx).await;
         start.check_commit(&result, &tx)?;
-        commit::commit_if_needed(run, &call, &target, result, tx, follow_up).await?
+        commit::commit_if_needed(run, &call, &target, result, tx, follow_up).await
     };
+    if !outcome.as_ref().is_err_and(Interrupt::runs_again) {
+        timer.stop(kernel, &call, &target);
+    }
+    let outcome = outcome?;
     deferred.run();
     Ok(outcome.for_caller(&target))
 }

@@ -100,12 +100,16 @@ pub struct Readiness {
     /// An upper bound of the age of the node's state, if it knows one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub state_age_ms: Option<u64>,
+    /// Whether the node would be ready if its audit devices worked.
+    #[doc(hidden)]
+    #[serde(skip)]
+    pub lacks_only_audit: bool,
 }
 
 impl Readiness {
     /// Describes a node.
     pub fn new(ready: bool, writes_refused: bool, causes: Vec<String>) -> Self {
-        Self { ready, writes_refused, causes, state_age_ms: None }
+        Self { ready, writes_refused, causes, state_age_ms: None, lacks_only_audit: false }
     }
 }
 
@@ -395,6 +399,12 @@ pub trait Service: Send + Sync + 'static {
 
     /// Metrics, for listeners that serve them without a token.
     fn metrics(&self) -> String;
+
+    /// The metrics of the last interval, if the node emulates Vault's JSON format.
+    #[doc(hidden)]
+    fn metrics_interval(&self) -> Option<conclave_metrics::internal::Interval> {
+        None
+    }
 
     /// The headers to collect for the audit log and for plugins.
     fn header_selection(&self) -> HeaderSelection {

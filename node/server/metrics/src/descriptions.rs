@@ -90,6 +90,8 @@ const GAUGES: &[Description] = &[
     ("conclave_lease_quota_max", Unit::Count, "The limit of a lease count quota"),
     ("conclave_entities", Unit::Count, "Identity entities"),
     ("conclave_entity_aliases", Unit::Count, "Entity aliases, by auth method"),
+    ("conclave_mounts", Unit::Count, "Secrets engines and auth methods"),
+    ("conclave_policies", Unit::Count, "ACL policies other than root"),
     ("conclave_kv_secrets", Unit::Count, "Secrets in KV mounts"),
     ("conclave_usage_skipped_namespaces", Unit::Count, "Namespaces that could not be counted"),
     ("process_resident_memory_bytes", Unit::Bytes, "Resident memory"),
@@ -151,6 +153,8 @@ const COUNTERS: &[Description] = &[
     ("conclave_tokens_created_total", Unit::Count, "Tokens issued by this node"),
     ("conclave_leases_created_total", Unit::Count, "Leases issued by this node"),
     ("conclave_raft_elections_won_total", Unit::Count, "Times that this node became leader"),
+    ("conclave_core_seals_total", Unit::Count, "Times that this node was sealed"),
+    ("conclave_core_unseals_total", Unit::Count, "Times that this node was unsealed"),
     ("conclave_state_reads_total", Unit::Count, "Rows read from the state"),
     ("process_cpu_seconds_total", Unit::Seconds, "User and system CPU time"),
 ];
@@ -158,6 +162,7 @@ const COUNTERS: &[Description] = &[
 const HISTOGRAMS: &[Description] = &[
     ("conclave_raft_proposal_seconds", Unit::Seconds, "Time from proposal to apply"),
     ("conclave_raft_leadership_seconds", Unit::Seconds, "Duration of an ended leadership"),
+    ("conclave_raft_step_down_seconds", Unit::Seconds, "Duration of a requested step-down"),
     ("conclave_autopilot_last_contact_seconds", Unit::Seconds, "Age of a contact with a voter"),
     ("conclave_log_fsync_seconds", Unit::Seconds, "Duration of a Raft log fsync"),
     ("conclave_http_request_seconds", Unit::Seconds, "Duration of an API request"),

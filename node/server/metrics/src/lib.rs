@@ -5,13 +5,17 @@
 //!
 //! Labels carry operations, route templates, mount *types* and statuses, never the name of a secret
 //! or the address of a client. A failed job is labelled with its namespace, mount and name. With
-//! `emulate_vault`, usage metrics also name namespaces, mounts, policies and quotas.
+//! `emulate_vault`, usage metrics and per-mount series also name namespaces, mounts, policies and
+//! quotas.
 
 mod descriptions;
 mod process;
 mod sample;
 mod settings;
 mod vault;
+
+#[doc(hidden)]
+pub mod internal;
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -39,6 +43,7 @@ struct State {
     /// The recorder cannot remove a series, so those of the last usage scan are kept here.
     usage: Vec<Sample>,
     windows: vault::Windows,
+    intervals: vault::Intervals,
 }
 
 impl Metrics {
@@ -63,15 +68,41 @@ impl Metrics {
     /// The response of `sys/metrics`: all metrics, followed by Vault's series.
     #[must_use]
     pub fn scrape(&self, settings: &Telemetry, node: &NodeState) -> String {
-        let process = process::samples();
-        // Held while rendering, so that the windows see the histograms in order.
-        let mut state = self.state();
+        let (text, mut state) = self.own_series(node);
+        let derived = vault::derive(&text, settings, node, &mut state.windows);
+        text + &derived
+    }
+
+    /// The current gauges, and the counts of the last finished interval. It finishes an interval that
+    /// has ended before `wall_ms`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn interval(
+        &self,
+        settings: &Telemetry,
+        node: &NodeState,
+        wall_ms: u64,
+    ) -> vault::Interval {
+        let (text, mut state) = self.own_series(node);
+        state.intervals.report(vault::snapshot(&text, settings, node), wall_ms)
+    }
+
+    /// Whether [`Metrics::interval`] must be called to finish an interval.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_interval_ended(&self, wall_ms: u64) -> bool {
+        self.state().intervals.has_ended(wall_ms)
+    }
+
+    /// Renders Conclave's series. The lock stays held, so that windows and intervals see the
+    /// histograms in order.
+    fn own_series(&self, node: &NodeState) -> (String, MutexGuard<'_, State>) {
+        let (process, state) = (process::samples(), self.state());
         let mut text = self.render();
         for samples in [&process, &state.usage, &node.samples] {
             sample::write_families(&mut text, samples);
         }
-        let derived = vault::derive(&text, settings, node, &mut state.windows);
-        text + &derived
+        (text, state)
     }
 
     /// Replaces the usage gauges. Samples with the same name must be adjacent.
@@ -91,7 +122,9 @@ impl Metrics {
 }
 
 fn builder() -> Result<PrometheusBuilder, metrics_exporter_prometheus::BuildError> {
+    let leadership = Matcher::Full("conclave_raft_leadership_seconds".to_owned());
     PrometheusBuilder::new()
+        .set_buckets_for_metric(leadership, &[&SECONDS[..], &LONG_SECONDS[..]].concat())?
         .set_buckets_for_metric(Matcher::Suffix("_seconds".to_owned()), &SECONDS)?
         .set_buckets_for_metric(Matcher::Suffix("_entries".to_owned()), &ENTRIES)
 }
@@ -101,6 +134,10 @@ const SECONDS: [f64; 16] = [
     0.000_05, 0.000_1, 0.000_25, 0.000_5, 0.001, 0.002_5, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5,
     1.0, 2.5, 10.0,
 ];
+
+/// Further buckets, from 30 seconds to a year.
+const LONG_SECONDS: [f64; 10] =
+    [30.0, 60.0, 300.0, 900.0, 3600.0, 21_600.0, 86_400.0, 604_800.0, 2_592_000.0, 31_536_000.0];
 
 const ENTRIES: [f64; 8] = [1.0, 2.0, 4.0, 8.0, 16.0, 64.0, 256.0, 1024.0];
 

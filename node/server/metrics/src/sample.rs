@@ -28,6 +28,12 @@ pub(crate) fn escape(value: &str) -> String {
     value.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n")
 }
 
+/// Reverses [`escape`].
+pub(crate) fn unescape(value: &str) -> String {
+    let parts = value.split("\\\\").map(|part| part.replace("\\\"", "\"").replace("\\n", "\n"));
+    Vec::from_iter(parts).join("\\")
+}
+
 pub(crate) fn write_families(text: &mut String, samples: &[Sample]) {
     for family in samples.chunk_by(|one, next| one.name == next.name) {
         let name = family[0].name;
@@ -78,8 +84,9 @@ mod tests {
 
     #[test]
     fn no_label_value_breaks_its_line() {
-        for value in ["", "a b", "\\", "\"", "\\\"", "a\",b=\"c", "} 1\nx"] {
+        for value in ["", "a b", "\\", "\"", "\\\"", "a\",b=\"c", "} 1\nx", "\\n"] {
             let (escaped, mut text) = (escape(value), String::new());
+            assert_eq!(unescape(&escaped), value);
             let labels = Labels::from([("a", escaped.as_str()), ("z", "z")]);
             write_line(&mut text, "name", &labels, 1.0);
             assert_eq!(Vec::from_iter(text.lines().map(parse_line)), [Some(("name", labels, 1.0))]);

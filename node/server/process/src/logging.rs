@@ -4,8 +4,8 @@
 //! Only Conclave's crates follow the configured level. Third-party crates stay at `warn`, because
 //! their debug output prints frames and headers, which may contain secrets.
 
-pub(crate) mod loggers;
 mod line;
+pub(crate) mod loggers;
 mod monitor;
 pub(crate) mod setup;
 

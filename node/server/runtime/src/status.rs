@@ -71,6 +71,9 @@ impl StatusReporter {
         let (status, health) = (self.describe(), self.health.report());
         let mut readiness =
             Readiness::new(health.is_ready(), health.refuses_writes(), health.causes());
+        let mut obstacles = health.problems.iter().filter(|problem| problem.unready);
+        readiness.lacks_only_audit =
+            !readiness.ready && obstacles.all(|problem| problem.is(Cause::READS_REFUSED));
         readiness.state_age_ms =
             self.base.phase().running().and_then(|it| self.health.state_age_ms(it));
         (NodeStatus { reason: self.reason(&health), ..status }, readiness)

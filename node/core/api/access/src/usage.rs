@@ -6,9 +6,10 @@ use conclave_barrier::NamespaceId;
 use conclave_budget::Charge;
 use conclave_kernel::identity::{AliasRecord, ENTITIES, ENTITY_ALIASES};
 use conclave_kernel::leases::LeaseCountQuotas;
+use conclave_kernel::mounts::MountRecord;
 use conclave_kernel::tokens::TokenRecord;
 use conclave_kernel::usage::{self, Labels};
-use conclave_kernel::{Error, Kernel, Operation, errors, rows, transaction};
+use conclave_kernel::{Error, Kernel, Operation, errors, policy_store, rows, transaction};
 
 use crate::directory::is_live;
 use crate::reader::{Keys, Reader, Records};
@@ -123,6 +124,17 @@ impl Usage {
             reader.tx.count(&ENTITIES.directory(), false).map_err(errors::from_barrier)?;
         self.add(kernel, "conclave_entities", &[namespace], entities);
         let mounts = kernel.mounts.at(&mut reader.tx)?;
+        // Each series exists from the start, as in Vault.
+        for (kind, local) in
+            ["auth", "logical"].into_iter().flat_map(|it| [(it, false), (it, true)])
+        {
+            let is_counted = |it: &&MountRecord| {
+                it.is_auth() == (kind == "auth") && (it.local || it.is_built_in()) == local
+            };
+            let labels = [("local", if local { "true" } else { "false" }), ("type", kind)];
+            let count = mounts.listed().filter(is_counted).count();
+            self.add(kernel, "conclave_mounts", &labels, count as u64);
+        }
         let mut aliases = Records::of(ENTITY_ALIASES.directory());
         while let Some(alias) = aliases.next::<AliasRecord>(reader).await? {
             if let Some((mount, method)) = mounts.by_accessor(&alias.accessor) {
@@ -146,6 +158,11 @@ impl Usage {
                 &[namespace, ("mount_point", &mount.path)],
                 count,
             );
+        }
+        if kernel.emulates_vault() {
+            // As in Vault, `root` does not count.
+            let policies = policy_store::names(&mut reader.tx)?.len().saturating_sub(1);
+            self.add(kernel, "conclave_policies", &[("policy_type", "acl")], policies as u64);
         }
         Ok(())
     }

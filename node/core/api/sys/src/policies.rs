@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use conclave_kernel::endpoint::Context;
+use conclave_kernel::internal::activity::{self, Event};
 use conclave_kernel::policy_store::{
     self, DEFAULT_POLICY, NAME_BYTES_MAX, PolicyRecord, ROOT_POLICY, WRAPPING_POLICY,
 };
@@ -21,17 +22,20 @@ use crate::trash;
 const DETAILS_BYTES_MAX: usize = 8 << 20;
 
 pub(crate) fn list(cx: &mut Context<'_>) -> Result<Response, Error> {
+    activity::count(cx.kernel, Event::PolicyListing);
     let keys = policy_store::names(cx.tx)?;
     Response::json(&json!({"keys": keys}))
 }
 
 /// Older clients expect `policies`.
 pub(crate) fn list_legacy(cx: &mut Context<'_>) -> Result<Response, Error> {
+    activity::count(cx.kernel, Event::PolicyListing);
     let keys = policy_store::names(cx.tx)?;
     Response::json(&json!({"keys": keys, "policies": keys}))
 }
 
 pub(crate) fn list_detailed(cx: &mut Context<'_>) -> Result<Response, Error> {
+    activity::count(cx.kernel, Event::PolicyListing);
     let keys = policy_store::names(cx.tx)?;
     let (mut views, mut bytes) = (BTreeMap::new(), 0);
     for name in &keys {
@@ -64,6 +68,7 @@ pub(crate) fn read_legacy(cx: &mut Context<'_>) -> Result<Response, Error> {
 }
 
 fn show(cx: &mut Context<'_>, field: &str) -> Result<Response, Error> {
+    activity::count(cx.kernel, Event::PolicyRead);
     let name = cx.name().to_owned();
     if name == ROOT_POLICY {
         return Response::json(&json!({"name": name, field: ""}));
@@ -128,6 +133,7 @@ fn change(
     };
     History::record(cx, &name)?;
     policy_store::put(cx.tx, &name, record, &parsed)?;
+    activity::count_on_commit(cx.kernel, cx.call, &[Event::PolicyWrite]);
     Ok(Response::empty())
 }
 
@@ -145,6 +151,7 @@ pub(crate) fn delete(cx: &mut Context<'_>) -> Result<Response, Error> {
         return Err(Error::invalid("cannot delete \"default\" policy"));
     }
     let response = trash::policy::keep(cx, &name)?;
+    activity::count_on_commit(cx.kernel, cx.call, &[Event::PolicyDeletion]);
     policy_store::delete(cx.tx, &name).map(|()| response)
 }
 

@@ -1,6 +1,7 @@
 //! Token renewal.
 
 use conclave_kernel::endpoint::Context;
+use conclave_kernel::internal::activity::{self, Event};
 use conclave_kernel::tokens::{self, TokenRecord, TtlLimits};
 use conclave_kernel::{Error, Response, identity, leases, login};
 use conclave_mount::fields::{DurationMs, Object};
@@ -61,6 +62,7 @@ async fn renew(
     record.expires_ms = expires_ms;
     record.renewed_ms = now_ms;
     tokens::put(cx.tx, hash, &record)?;
+    activity::count_on_commit(cx.kernel, cx.call, &[Event::TokenRenewal]);
     let identity = identity::resolve_without_metadata(cx.tx, &record.entity_id)?;
     cx.call.token_response(text, &record, identity.as_ref(), warnings)
 }

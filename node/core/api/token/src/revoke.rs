@@ -2,6 +2,7 @@
 //! would be valid again after the time is set back.
 
 use conclave_kernel::endpoint::Context;
+use conclave_kernel::internal::activity::{self, Event};
 use conclave_kernel::internal::clock;
 use conclave_kernel::tokens::{self, TokenRecord};
 use conclave_kernel::{Error, Response};
@@ -13,14 +14,15 @@ pub(crate) fn any(cx: &mut Context<'_>, body: TokenBody) -> Result<Response, Err
     // Revocation is idempotent.
     if let Some((hash, record)) = lookup::find_at(cx, &text, now_ms)? {
         refuse_batch(&record)?;
-        tokens::delete(&cx.kernel.barrier, cx.tx, &hash, &record)?;
+        revoke_tree(cx, &hash, &record)?;
     }
     Ok(Response::empty())
 }
 
 pub(crate) fn own(cx: &mut Context<'_>) -> Result<Response, Error> {
-    refuse_batch(&cx.caller()?.record)?;
-    tokens::delete(&cx.kernel.barrier, cx.tx, &cx.caller()?.hash, &cx.caller()?.record)?;
+    let caller = cx.caller()?;
+    refuse_batch(&caller.record)?;
+    revoke_tree(cx, &caller.hash, &caller.record)?;
     Ok(Response::empty())
 }
 
@@ -34,7 +36,7 @@ pub(crate) fn by_accessor(cx: &mut Context<'_>, body: AccessorBody) -> Result<Re
     if !record.is_of(cx.tx) {
         return Err(lookup::invalid_accessor());
     }
-    tokens::delete(&cx.kernel.barrier, cx.tx, &hash, &record)?;
+    revoke_tree(cx, &hash, &record)?;
     Ok(Response::empty())
 }
 
@@ -45,7 +47,16 @@ pub(crate) fn orphan(cx: &mut Context<'_>, body: TokenBody) -> Result<Response, 
         found.ok_or_else(|| Error::invalid("token to revoke not found; nothing was changed"))?;
     refuse_batch(&record)?;
     tokens::revoke_alone(&cx.kernel.barrier, cx.tx, &hash, record)?;
+    let events = &[Event::OrphaningRevocation, Event::RevocationByToken, Event::TokenChange];
+    activity::count_on_commit(cx.kernel, cx.call, events);
     Ok(Response::empty())
+}
+
+fn revoke_tree(cx: &mut Context<'_>, hash: &[u8; 32], record: &TokenRecord) -> Result<(), Error> {
+    let events =
+        &[Event::TreeRevocation, Event::Revocation, Event::RevocationByToken, Event::TokenChange];
+    activity::count_on_commit(cx.kernel, cx.call, events);
+    tokens::delete(&cx.kernel.barrier, cx.tx, hash, record)
 }
 
 fn refuse_batch(record: &TokenRecord) -> Result<(), Error> {

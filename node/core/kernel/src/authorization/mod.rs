@@ -17,6 +17,7 @@ use conclave_policy::{AccessRequest, Acl, Capability, Decision, Denial, Factor, 
 use serde_json::{Map, Value};
 
 use crate::acl_cache::{AclCache, ChildNamespace, TokenRights};
+use crate::activity::Event;
 use crate::canonical::CanonicalPath;
 use crate::closed_object::ClosedObject;
 use crate::namespaces::NamespaceRecord;
@@ -119,6 +120,7 @@ fn authorize(
         let permit = Permit::bare(TokenRights { acl, identity: None }, Basis::Open);
         return Ok(Permit { ignored: ignored(), ..permit });
     }
+    kernel.activity.add(Event::TokenCheck, 1);
     let (caller, rights) = authenticate(kernel, request, &location.namespace, now_ms, tx)?;
     let capability = capability(request, target, &caller, tx)?;
     let requested = AccessRequest::new(location.path.as_str(), capability);
@@ -245,7 +247,10 @@ pub(crate) fn authenticate(
     tx: &mut Transaction,
 ) -> Result<(Caller, TokenRights), Error> {
     let token = request.token.as_ref().ok_or_else(errors::permission_denied)?;
+    kernel.activity.add(Event::TokenLookup, 1);
     let caller = kernel.tokens.authenticate(&kernel.barrier, tx, token, now_ms, request.client)?;
+    kernel.activity.add(Event::AclFetch, 1);
+    kernel.activity.add(Event::PolicyRead, caller.record.policies.len());
     let rights = rights_of(kernel, &caller.record, namespace, now_ms, tx)?;
     token_issuer::check_networks(kernel, tx, &caller.record, request.client)?;
     Ok((caller, rights))

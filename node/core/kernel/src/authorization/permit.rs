@@ -169,9 +169,11 @@ impl Permit {
 
     /// The operation name for the audit log.
     pub(crate) fn operation_name(&self, operation: Operation) -> &'static str {
-        match &self.basis {
-            Basis::Policy { capability: Capability::Create, .. } => Capability::Create.name(),
-            _ => operation.name(),
-        }
+        if self.is_creation() { Capability::Create.name() } else { operation.name() }
+    }
+
+    /// Whether the request was authorized with the `create` capability.
+    pub(crate) fn is_creation(&self) -> bool {
+        matches!(self.basis, Basis::Policy { capability: Capability::Create, .. })
     }
 }

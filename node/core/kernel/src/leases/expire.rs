@@ -5,6 +5,7 @@ use std::sync::Arc;
 use conclave_records::internal::clock;
 
 use super::{bulk, retry, token_index};
+use crate::activity::Event;
 use crate::engine_host::jobs;
 use crate::expiration::LeaseId;
 use crate::expiration::index::{self, Entry};
@@ -61,6 +62,7 @@ async fn end_due(kernel: &Arc<Kernel>) -> Result<bool, Error> {
         .await?;
     }
     bulk::end_all(kernel, &leases, &[], false, |lease, now_ms| lease.expires_ms <= now_ms).await?;
+    kernel.activity.add(Event::Revocation, leases.len());
     if !due_jobs.is_empty() {
         jobs::start(kernel, &due_jobs).await?;
     }

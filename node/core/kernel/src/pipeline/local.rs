@@ -6,6 +6,7 @@ use super::commit::Outcome;
 use super::retry::finished;
 use super::{Execution, dispatch};
 use crate::call::Call;
+use crate::counting::RouteTimer;
 use crate::observer::Deferred;
 use crate::request::LocalRead;
 use crate::{Error, ErrorCode, authorization, errors, idempotency, transaction};
@@ -49,10 +50,14 @@ pub(super) async fn attempt(run: &Execution<'_>, local: LocalRead) -> Result<Out
         deferred,
         approved,
     };
+    let timer = RouteTimer::start(kernel);
     let dispatched = finished(dispatch::dispatch(run, &call, &target, &mut tx).await)?;
     let (result, follow_up) = dispatched.ok_or_else(needs_leader)?;
     if (result.is_ok() || follow_up.commits_error) && !tx.is_empty() {
         return Err(if is_login { login_needs_write() } else { needs_leader() });
+    }
+    if result.is_ok() || local.is_final {
+        timer.stop(kernel, &call, &target);
     }
     let response = result?.at(tx.view().revision());
     deferred.run();

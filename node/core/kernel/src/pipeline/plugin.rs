@@ -15,6 +15,7 @@ use super::speculation::Start;
 use super::{Execution, dispatch, limits, use_count};
 use crate::call::Call;
 use crate::call_journal::{CallRecord, RecordedCall};
+use crate::counting::RouteTimer;
 use crate::login::{self, LoginAttempt};
 use crate::mounts::{MountRecord, MountStorage};
 use crate::observer::Deferred;
@@ -87,9 +88,7 @@ pub(super) async fn attempt(
     (call_to_plugin.routed, call_to_plugin.creates) =
         (call.engine_request(&path, &view), found.creates);
     let mut recorded = record(kernel, &call, mount, &path).await?;
-    run.progress.begin();
-    computed.set_acted();
-    let reply = backend.handle(&call_to_plugin).await;
+    let reply = handle(run, &call, &target, &*backend, &call_to_plugin).await;
     let mut reply = reply.map_err(|error| RecordedCall::fail(recorded.take(), error))?;
     let lease = reply.response.lease.as_ref().map(|lease| Lease {
         path,
@@ -107,6 +106,22 @@ pub(super) async fn attempt(
         head = None;
     }
     Ok(run.with_head(response, head).into())
+}
+
+/// Calls the plugin's handler. From here on, the request may have had an effect.
+async fn handle(
+    run: &Execution<'_>,
+    call: &Call<'_>,
+    target: &Target,
+    backend: &dyn Backend,
+    request: &PluginRequest<'_>,
+) -> Result<PluginResponse, Error> {
+    run.progress.begin();
+    run.computed.set_acted();
+    let timer = RouteTimer::start(run.kernel);
+    let reply = backend.handle(request).await;
+    timer.stop(run.kernel, call, target);
+    reply
 }
 
 /// Stores a request for its control group.

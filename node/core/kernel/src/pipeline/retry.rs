@@ -9,13 +9,23 @@ use super::{Execution, attempt};
 use crate::locks::{MountHold, PathGuard};
 use crate::routing::{Location, Target};
 use crate::transaction::ATTEMPTS_MAX;
-use crate::{Error, errors};
+use crate::{Error, ErrorCode, errors};
 
 /// Why an attempt ended without an outcome.
 pub(super) enum Interrupt {
     /// The request must run again on a newer view.
     Retry,
     Failed(Error),
+}
+
+impl Interrupt {
+    /// Whether the request runs again, on this node or on the leader.
+    pub(super) fn runs_again(&self) -> bool {
+        match self {
+            Self::Retry => true,
+            Self::Failed(error) => error.code == ErrorCode::NoLeader,
+        }
+    }
 }
 
 impl From<Error> for Interrupt {

@@ -232,7 +232,11 @@ impl Entry {
                 header_rules: Some(header_rules),
                 ..RequestPart::default()
             },
-            error: if refusal.lacks_route && self.emulates_vault { NO_ROUTE } else { refusal.error },
+            error: if refusal.lacks_route && self.emulates_vault {
+                NO_ROUTE
+            } else {
+                refusal.error
+            },
             alarm: refusal.alarm,
             forwarded_from: &request.forwarded_from,
             told: Some(&self.field_cache),

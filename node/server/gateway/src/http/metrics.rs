@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use conclave_metrics::internal::Interval;
 use conclave_metrics::parse_line;
 use http::header::{ACCEPT, CONTENT_TYPE, HeaderMap, HeaderValue};
 use http::{Method, Request, StatusCode};
@@ -28,15 +29,20 @@ impl HttpApi {
             _ => return Err(ApiError::invalid("'format' must be prometheus or omitted")),
         };
         metrics::gauge!("conclave_http_requests_in_flight").set(requests_in_flight() as f64);
-        let text: String = if self.unauthenticated_metrics {
-            self.dispatcher.service.metrics()
+        let from_core: Option<String> = if self.unauthenticated_metrics {
+            None
         } else {
             let id = self.dispatcher.service.make_request_id();
             let response = self.call_core("sys/metrics", &id, request, peer).await?.response;
             let data = response.data.unwrap_or_default();
-            serde_json::from_slice(&data)
-                .map_err(|_| ApiError::internal("the core's metrics are not a JSON string"))?
+            let not_text = |_| ApiError::internal("the core's metrics are not a JSON string");
+            Some(serde_json::from_slice(&data).map_err(not_text)?)
         };
+        if !as_text && let Some(interval) = self.dispatcher.service.metrics_interval() {
+            let dated = DatedInterval { timestamp: timestamp(interval.start_ms), interval };
+            return Ok(json_response(StatusCode::OK, to_json(&dated)?));
+        }
+        let text = from_core.unwrap_or_else(|| self.dispatcher.service.metrics());
         if !as_text {
             let summary = Summary::new(&text, self.ports.clock.wall_ms());
             return Ok(json_response(StatusCode::OK, to_json(&summary)?));
@@ -60,8 +66,23 @@ fn accepts_text(headers: &HeaderMap) -> bool {
     })
 }
 
+/// Formats a time as Go does.
+fn timestamp(ms: u64) -> String {
+    format!("{} +0000 UTC", format_time(ms).get(..19).unwrap_or_default().replace('T', " "))
+}
+
+/// The JSON format with `emulate_vault`.
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct DatedInterval {
+    timestamp: String,
+    #[serde(flatten)]
+    interval: Interval,
+}
+
 type Labels<'a> = BTreeMap<&'a str, &'a str>;
 
+/// The JSON format without `emulate_vault`.
 #[derive(Serialize, Default)]
 #[serde(rename_all = "PascalCase")]
 struct Summary<'a> {
@@ -94,9 +115,7 @@ struct Sample<'a> {
 impl<'a> Summary<'a> {
     /// Converts the Prometheus text format.
     fn new(text: &'a str, now_ms: u64) -> Self {
-        let now = format_time(now_ms);
-        let now = now.get(..19).unwrap_or_default().replace('T', " ");
-        let mut summary = Self { timestamp: format!("{now} +0000 UTC"), ..Self::default() };
+        let mut summary = Self { timestamp: timestamp(now_ms), ..Self::default() };
         let (mut kind, mut sum, mut dotted) = ("", 0.0, "");
         for line in text.lines() {
             if let Some((_, help)) = line.strip_prefix("# HELP ").and_then(|t| t.split_once(' ')) {

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use conclave_mount::fields::parse_bool;
+use conclave_proto::ErrorCode;
 use http::{HeaderValue, Method, Request, StatusCode, header};
 
 use super::{HttpApi, HttpResult, json_response, require_method, sdk};
@@ -18,7 +19,11 @@ impl HttpApi {
         let (status, readiness) = self.dispatcher.health();
         let service = &self.dispatcher.service;
         let breaks_ties = service.is_tiebreaker() && service.unready_reason(&status).is_none();
-        let code = health_code(&status, &readiness, breaks_ties, &head::query(request.uri())?)?;
+        // Vault's status ignores its audit devices. They often fail on all nodes at once, which
+        // liveness probes would then restart.
+        let is_up = readiness.ready || (readiness.lacks_only_audit && service.emulates_vault());
+        let query = head::query(request.uri())?;
+        let code = health_code(&status, &readiness, is_up, breaks_ties, &query)?;
         let body = health_json(&status, &readiness, &self.dispatcher)?;
         let bodiless = code == StatusCode::NO_CONTENT || code == StatusCode::NOT_MODIFIED;
         Ok(json_response(code, if bodiless { Bytes::new() } else { body }))
@@ -48,10 +53,15 @@ impl HttpApi {
         Ok(response)
     }
 
-    /// `sys/leader`.
+    /// `sys/leader`. Vault refuses it while sealed. Conclave's own clients still get a response,
+    /// because they read the last known members from it during an outage.
     pub(super) fn leader(&self, request: &Request<RequestBody>) -> HttpResult {
         require_method(request.method(), &[Method::GET])?;
-        Ok(json_response(StatusCode::OK, leader_json(&self.dispatcher.status(), &self.dispatcher)?))
+        let (status, service) = (self.dispatcher.status(), &self.dispatcher.service);
+        if status.sealed && service.emulates_vault() && !sdk::is_client(request.headers()) {
+            return Err(ApiError::from_code(ErrorCode::Sealed));
+        }
+        Ok(json_response(StatusCode::OK, leader_json(&status, &self.dispatcher)?))
     }
 }
 
@@ -59,6 +69,7 @@ impl HttpApi {
 fn health_code(
     status: &NodeStatus,
     readiness: &Readiness,
+    is_up: bool,
     breaks_ties: bool,
     query: &Query,
 ) -> Result<StatusCode, ApiError> {
@@ -74,7 +85,7 @@ fn health_code(
         ("tiebreakercode", 472)
     } else if status.sealed || status.quarantined {
         ("sealedcode", 503)
-    } else if !readiness.ready {
+    } else if !is_up {
         ("haunhealthycode", 474)
     } else if query.contains_key("cutoffcode") && readiness.causes.iter().any(|it| it == "cut_off")
     {

@@ -1,21 +1,28 @@
 //! Derives the series that alert rules and dashboards for Vault read.
 
+mod interval;
 mod page;
 mod quantiles;
+mod reading;
 mod table;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::sample::{Labels, escape, write_head, write_line};
 use crate::settings::Telemetry;
+pub use interval::Interval;
+pub(crate) use interval::Intervals;
+use interval::Snapshot;
 pub use page::NodeState;
 use page::Page;
 use quantiles::Buckets;
 pub(crate) use quantiles::Windows;
-use table::{SERIES, Scope, Source};
+pub use reading::Observations;
+use reading::Reading;
+use table::{EMULATED_SERIES, SERIES, Scope, Source};
 
-/// The suffix of a sample's name, its labels and its value.
-type Line<'a> = (&'static str, Labels<'a>, f64);
+/// The series that share a name.
+type Family<'a> = Vec<(Labels<'a>, Reading)>;
 
 /// Renders Vault's series from `own`, the text of the node's metrics. The help text of each is its
 /// dotted name, which filters and the JSON format use.
@@ -25,70 +32,144 @@ pub(crate) fn derive(
     node: &NodeState,
     windows: &mut Windows,
 ) -> String {
-    let (page, mut text) = (Page::new(own, node), String::new());
+    let (mut text, mut exported) = (String::new(), BTreeSet::new());
+    visit(own, settings, node, |dotted, family| {
+        let name = prometheus_name(dotted);
+        let kind = match family.first() {
+            None => return,
+            Some((_, Reading::Gauge(_))) => "gauge",
+            Some((_, Reading::Counter(_))) => "counter",
+            Some((_, Reading::Summary(_))) => "summary",
+        };
+        write_head(&mut text, &name, kind, dotted);
+        for (labels, reading) in family {
+            match reading {
+                Reading::Gauge(value) | Reading::Counter(value) => {
+                    write_line(&mut text, &name, &labels, value);
+                }
+                Reading::Summary(Observations { count, sum, buckets }) => {
+                    if let Some(sum) = sum {
+                        let recent = windows.recent(&name, buckets, node.now);
+                        write_quantiles(&mut text, &name, &labels, &recent);
+                        write_line(&mut text, &format!("{name}_sum"), &labels, sum);
+                    }
+                    write_line(&mut text, &format!("{name}_count"), &labels, count);
+                }
+            }
+        }
+        exported.insert(name);
+    });
+    windows.retain(|name| exported.contains(name));
+    text
+}
+
+/// The values of the node's own series in `own`, and of Vault's.
+pub(crate) fn snapshot(own: &str, settings: &Telemetry, node: &NodeState) -> Snapshot {
+    let mut snapshot = Snapshot::parse(own);
+    visit(own, settings, node, |dotted, family| {
+        for (labels, reading) in family {
+            snapshot.insert(dotted, &labels, reading);
+        }
+    });
+    snapshot
+}
+
+/// Passes the dotted name and the series of each family that this node exports to `show`.
+fn visit(
+    own: &str,
+    settings: &Telemetry,
+    node: &NodeState,
+    mut show: impl FnMut(&str, Family<'_>),
+) {
+    let page = Page::new(own, node);
     let host = escape(&rustix::system::uname().nodename().to_string_lossy());
     let (cluster, peer) = (escape(&node.cluster), escape(&node.name));
-    for &(key, scope, source) in SERIES {
+    let rows = SERIES.iter().chain(EMULATED_SERIES.iter().filter(|_| node.emulates_vault));
+    let derived =
+        rows.map(|&(key, scope, source)| (key.to_owned(), scope, evaluate(source, &page)));
+    let counted = operations(node)
+        .map(|(key, all)| (key, Scope::Node, vec![(Labels::new(), Reading::Summary(all))]));
+    for (key, scope, mut family) in derived.chain(counted) {
         let dotted = format!("{}.{key}", settings.prefix);
         if !settings.allows(&dotted) || (scope == Scope::Leader && !node.is_leader) {
             continue;
         }
-        let (name, (kind, lines)) =
-            (dotted.replace(['.', '-'], "_"), evaluate(key, source, &page, windows));
-        if !lines.is_empty() {
-            write_head(&mut text, &name, kind, &dotted);
-        }
-        for (suffix, mut labels, value) in lines {
+        for (labels, _) in &mut family {
             labels.extend(
                 matches!(scope, Scope::Cluster | Scope::Peer).then_some(("cluster", &*cluster)),
             );
             labels.extend((scope == Scope::Peer).then_some(("peer_id", &*peer)));
             labels.extend(settings.has_host_label.then_some(("host", &*host)));
-            write_line(&mut text, &format!("{name}{suffix}"), &labels, value);
         }
+        show(&dotted, family);
     }
-    text
 }
 
-/// The Prometheus type and the samples of a series.
-fn evaluate<'a>(
-    key: &'static str,
-    source: Source,
-    page: &Page<'a>,
-    windows: &mut Windows,
-) -> (&'static str, Vec<Line<'a>>) {
-    let copy = |name| {
-        Vec::from_iter(page.all(name).iter().map(|(labels, value)| ("", labels.clone(), *value)))
+/// The node's further summaries, with valid names. Those of mounts such as `a-b/` and `a_b/` are added
+/// up, because Prometheus has one name for both.
+fn operations(node: &NodeState) -> impl Iterator<Item = (String, Observations)> {
+    let mut by_name = BTreeMap::<_, (String, Observations)>::new();
+    for (key, all) in &node.operations {
+        let key = key.replace(|it: char| !it.is_ascii_alphanumeric() && !".-".contains(it), "_");
+        by_name
+            .entry(prometheus_name(&key))
+            .and_modify(|(_, known)| known.add(all, 1.0))
+            .or_insert_with(|| (key, all.clone()));
+    }
+    by_name.into_values()
+}
+
+fn prometheus_name(dotted: &str) -> String {
+    dotted.replace(['.', '-'], "_")
+}
+
+fn write_quantiles(text: &mut String, name: &str, labels: &Labels<'_>, recent: &Buckets) {
+    for (label, quantile) in [("0.5", 0.5), ("0.9", 0.9), ("0.99", 0.99)] {
+        let mut labels = labels.clone();
+        labels.insert("quantile", label);
+        write_line(text, name, &labels, quantiles::estimate(recent, quantile));
+    }
+}
+
+fn evaluate<'a>(source: Source, page: &Page<'a>) -> Family<'a> {
+    let copy = |name, kind: fn(f64) -> Reading| {
+        Vec::from_iter(page.all(name).iter().map(|(labels, value)| (labels.clone(), kind(*value))))
     };
-    let plain = |value| ("", Labels::new(), value);
-    match source {
-        Source::Gauges(name) => ("gauge", copy(name)),
-        Source::Computed(value) => ("gauge", Vec::from_iter(value(page).map(plain))),
-        Source::Counters(name) => ("counter", copy(name)),
-        Source::Counter(value) => ("counter", vec![plain(value(page))]),
-        Source::Statuses => ("counter", statuses(page)),
-        Source::Calls(count) => {
-            ("summary", Vec::from_iter(count(page).map(|count| ("_count", Labels::new(), count))))
+    // In Vault, a series appears with its first event. Zeros and NaNs from the nodes that never see
+    // one would spoil every average over the cluster.
+    let is_shown = |count: f64| count > 0.0 || !page.node.emulates_vault;
+    let reading = match source {
+        Source::Gauges(name) => return copy(name, Reading::Gauge),
+        Source::Counters(name) => return copy(name, Reading::Counter),
+        Source::Statuses => return statuses(page),
+        Source::Computed(value) => value(page).map(Reading::Gauge),
+        Source::Counter(value) => Some(Reading::Counter(value(page))),
+        Source::Traffic(value) => {
+            Some(value(page)).filter(|it| is_shown(*it)).map(Reading::Counter)
         }
-        Source::Durations(name) => ("summary", totals(page, name, |_| true).into()),
-        Source::Latency(name, selects) => {
-            let recent = windows.recent(key, buckets(page, name, selects), page.node.now);
-            let lines = [("0.5", 0.5), ("0.9", 0.9), ("0.99", 0.99)].map(|(label, quantile)| {
-                (
-                    "",
-                    Labels::from([("quantile", label)]),
-                    1000.0 * quantiles::estimate(&recent, quantile),
-                )
-            });
-            ("summary", lines.into_iter().chain(totals(page, name, selects)).collect())
+        Source::Calls(count) => count(page)
+            .filter(|count| is_shown(*count))
+            .map(|count| Reading::Summary(Observations { count, ..Observations::default() })),
+        Source::Latency(name, selects) => Some(durations(page, name, selects))
+            .filter(|it| is_shown(it.count))
+            .map(Reading::Summary),
+        Source::Incidents(name) => Some(Reading::Summary(durations(page, name, |_| true))),
+        Source::Never => {
+            Some(Reading::Summary(Observations { sum: Some(0.0), ..Observations::default() }))
         }
-    }
+    };
+    Vec::from_iter(reading.map(|reading| (Labels::new(), reading)))
 }
 
-fn totals<'a>(page: &Page<'a>, histogram: &str, selects: fn(&Labels<'_>) -> bool) -> [Line<'a>; 2] {
-    [("_sum", 1000.0), ("_count", 1.0)].map(|(suffix, scale)| {
-        (suffix, Labels::new(), scale * page.sum(&format!("{histogram}{suffix}"), selects))
-    })
+/// The selected series of a histogram of seconds, merged and in milliseconds.
+fn durations(page: &Page<'_>, histogram: &str, selects: fn(&Labels<'_>) -> bool) -> Observations {
+    let total = |suffix| page.sum(&format!("{histogram}{suffix}"), selects);
+    let buckets = buckets(page, histogram, selects).into_iter();
+    Observations {
+        count: total("_count"),
+        sum: Some(1000.0 * total("_sum")),
+        buckets: buckets.map(|(bound, count)| (1000.0 * bound, count)).collect(),
+    }
 }
 
 /// Merges the selected series of a histogram.
@@ -100,7 +181,7 @@ fn buckets(page: &Page<'_>, histogram: &str, selects: fn(&Labels<'_>) -> bool) -
     buckets
 }
 
-fn statuses<'a>(page: &Page<'a>) -> Vec<Line<'a>> {
+fn statuses<'a>(page: &Page<'a>) -> Family<'a> {
     let counts = sum_by(page, "conclave_http_requests_total", "status", |labels| {
         labels.get("door") == Some(&"http")
     });
@@ -108,7 +189,7 @@ fn statuses<'a>(page: &Page<'a>) -> Vec<Line<'a>> {
         let class = ["1xx", "2xx", "3xx", "4xx", "5xx"]
             .into_iter()
             .find(|class| code.starts_with(&class[..1]))?;
-        Some(("", Labels::from([("code", code), ("type", class)]), count))
+        Some((Labels::from([("code", code), ("type", class)]), Reading::Counter(count)))
     };
     counts.into_iter().filter_map(line).collect()
 }
@@ -154,6 +235,33 @@ mod tests {
             derive(&own, &Telemetry::default(), &NodeState::default(), &mut Windows::default());
         for line in ["{quantile=\"0.5\"} 250", "_sum 1500", "_count 4"] {
             assert!(text.contains(&format!("\nvault_core_handle_request{line}\n")), "{text}");
+        }
+    }
+
+    #[test]
+    fn mounts_get_valid_and_distinct_names() {
+        let mut node = NodeState::default();
+        for mount in ["a-b-", "a_b-", "a\"b-", "aüb-"] {
+            let all = Observations { count: 1.0, sum: Some(2.0), buckets: vec![(4.0, 1.0)] };
+            node.operations.push((format!("route.read.{mount}"), all));
+        }
+        let text = derive("", &Telemetry::default(), &node, &mut Windows::default());
+        assert_eq!(text.matches("# TYPE vault_route").count(), 1, "{text}");
+        for line in ["{quantile=\"0.5\"} 2", "_sum 8", "_count 4"] {
+            assert!(text.contains(&format!("\nvault_route_read_a_b_{line}\n")), "{text}");
+        }
+    }
+
+    #[test]
+    fn only_a_node_that_emulates_vault_omits_summaries_without_observations() {
+        for emulates_vault in [false, true] {
+            let node = NodeState { emulates_vault, ..NodeState::default() };
+            let text = derive("", &Telemetry::default(), &node, &mut Windows::default());
+            let is_zero = |name: &str| text.contains(&format!("\nvault_{name} 0\n"));
+            for name in ["token_create_count", "raft_commitTime_count", "raft_apply"] {
+                assert_eq!(is_zero(name), !emulates_vault, "{name}");
+            }
+            assert!(is_zero("audit_log_request_failure") && is_zero("core_leadership_lost_count"));
         }
     }
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use super::reading::Observations;
 use crate::sample::{Labels, Sample, parse_line};
 
 /// The state of the node at the time of a scrape.
@@ -23,6 +24,12 @@ pub struct NodeState {
     pub now: Duration,
     /// Further series. Samples with the same name must be adjacent.
     pub samples: Vec<Sample>,
+    /// Whether the configuration sets `emulate_vault`.
+    #[doc(hidden)]
+    pub emulates_vault: bool,
+    /// Further summaries of Vault's, by their dotted names without the prefix.
+    #[doc(hidden)]
+    pub operations: Vec<(String, Observations)>,
 }
 
 /// The samples of a scrape, by name.

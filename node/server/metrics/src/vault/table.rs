@@ -3,7 +3,9 @@
 use super::page::Page;
 use crate::sample::Labels;
 use Scope::{Cluster, Leader, Node, Peer};
-use Source::{Calls, Computed, Counter, Counters, Durations, Gauges, Latency, Statuses};
+use Source::{
+    Calls, Computed, Counter, Counters, Gauges, Incidents, Latency, Never, Statuses, Traffic,
+};
 
 /// Which nodes export a series, and which labels they add.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -29,12 +31,16 @@ pub(super) enum Source {
     Counters(&'static str),
     /// A counter that exists from the start, so that `increase()` sees its first event.
     Counter(fn(&Page<'_>) -> f64),
+    /// A counter that, with `emulate_vault`, appears with its first event. So do `Latency` and `Calls`.
+    Traffic(fn(&Page<'_>) -> f64),
     /// The counters of HTTP responses, by `code` and `type`.
     Statuses,
     /// A summary in milliseconds of the selected series of this histogram.
     Latency(&'static str, fn(&Labels<'_>) -> bool),
-    /// A summary without quantiles, because the values exceed this histogram's buckets.
-    Durations(&'static str),
+    /// A summary in milliseconds of this histogram. It exists from the start, as `Counter` does.
+    Incidents(&'static str),
+    /// A summary that stays empty, because the failure that it counts cannot happen.
+    Never,
     /// A summary with only `_count`, because the operation is not timed.
     Calls(fn(&Page<'_>) -> Option<f64>),
 }
@@ -53,7 +59,7 @@ pub(super) const SERIES: &[(&str, Scope, Source)] = &[
     ("core.handle_login_request", Node, Latency(REQUESTS, is_login)),
     ("core.handle_request", Node, Latency(REQUESTS, is_other_core_request)),
     ("core.in_flight_requests", Cluster, Gauges("conclave_http_requests_in_flight")),
-    ("core.leadership_lost", Node, Durations("conclave_raft_leadership_seconds")),
+    ("core.leadership_lost", Node, Incidents("conclave_raft_leadership_seconds")),
     ("core.response_status_code", Node, Statuses),
     ("core.unsealed", Cluster, Computed(|page| page.node.is_unsealed.map(f64::from))),
     ("expire.num_irrevocable_leases", Leader, Gauges("conclave_lease_revocations_failing")),
@@ -65,7 +71,7 @@ pub(super) const SERIES: &[(&str, Scope, Source)] = &[
     ("quota.lease_count.max", Cluster, Gauges("conclave_lease_quota_max")),
     ("quota.lease_count.violation", Cluster, Counter(|page| page.total(LEASE_REFUSALS))),
     ("quota.rate_limit.violation", Cluster, Counter(|page| page.total(RATE_REFUSALS))),
-    ("raft.apply", Node, Counter(|page| page.total("conclave_raft_proposal_seconds_count"))),
+    ("raft.apply", Node, Traffic(|page| page.total("conclave_raft_proposal_seconds_count"))),
     ("raft.commitTime", Node, Latency("conclave_raft_proposal_seconds", |_| true)),
     ("raft.leader.dispatchLog", Leader, Latency("conclave_log_fsync_seconds", |_| true)),
     ("raft.leader.lastContact", Leader, Latency(LAST_CONTACT, |_| true)),
@@ -86,6 +92,23 @@ pub(super) const SERIES: &[(&str, Scope, Source)] = &[
     ("token.create", Node, Calls(|page| Some(page.total(NEW_TOKENS)))),
     ("token.creation", Cluster, Counters(NEW_TOKENS)),
 ];
+
+/// The series that only a node with `emulate_vault` exports.
+pub(super) const EMULATED_SERIES: &[(&str, Scope, Source)] = &[
+    ("core.leadership_setup_failed", Node, Never),
+    ("core.mount_table.num_entries", Cluster, Gauges("conclave_mounts")),
+    ("core.seal-internal", Node, Calls(|page| page.get("conclave_core_seals_total"))),
+    ("core.step_down", Node, Incidents("conclave_raft_step_down_seconds")),
+    ("core.unseal", Node, Calls(|page| page.get("conclave_core_unseals_total"))),
+    ("expire.register", Node, Calls(|page| Some(page.total("conclave_leases_created_total")))),
+    ("expire.register-auth", Node, Calls(|page| Some(new_service_tokens(page)))),
+    ("policy.configured.count", Cluster, Gauges("conclave_policies")),
+    ("token.createAccessor", Node, Calls(|page| Some(new_service_tokens(page)))),
+];
+
+fn new_service_tokens(page: &Page<'_>) -> f64 {
+    page.sum(NEW_TOKENS, |labels| labels.get("token_type") == Some(&"service"))
+}
 
 fn audit_records(page: &Page<'_>, kind: &str) -> f64 {
     page.sum("conclave_audit_accepted_records_total", |labels| labels.get("type") == Some(&kind))
@@ -146,8 +169,8 @@ mod tests {
     #[test]
     fn the_manual_lists_every_series() {
         let manual = include_str!("../../../../../docs/vault/metrics.md");
-        for (name, ..) in super::SERIES {
-            assert!(manual.contains(&format!("`{}`", name.replace('.', "_"))), "{name}");
+        for (name, ..) in super::SERIES.iter().chain(super::EMULATED_SERIES) {
+            assert!(manual.contains(&format!("`{}`", name.replace(['.', '-'], "_"))), "{name}");
         }
     }
 }

@@ -77,7 +77,8 @@ impl Monitor {
         };
         let mut text = String::new();
         if let dropped @ 1.. = std::mem::take(&mut self.dropped) {
-            text = Line::warning(format!("the monitor dropped {dropped} lines")).render(self.format);
+            text =
+                Line::warning(format!("the monitor dropped {dropped} lines")).render(self.format);
         }
         room.send((text + &line.render(self.format)).into());
     }

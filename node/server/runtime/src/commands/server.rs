@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use conclave_process::internal::install_log_as_vault;
 use anyhow::Context;
+use conclave_process::internal::install_log_as_vault;
 use futures::FutureExt;
 use futures::future::{join_all, try_join_all};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};

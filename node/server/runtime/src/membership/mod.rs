@@ -102,11 +102,13 @@ impl Membership {
         let phase = self.base.phase();
         let (running, _) = phase.serving()?;
         // Stepping down is a no-op for the only voter, which would be re-elected at once.
-        let status = running.raft.status();
-        if status.is_leader && status.members.iter().filter(|view| view.voter).count() == 1 {
-            return Ok(());
+        let (status, start) = (running.raft.status(), self.base.ports.clock.monotonic());
+        if !status.is_leader || status.members.iter().filter(|view| view.voter).count() != 1 {
+            hand_over::transfer(&self.base, running, None).await.map_err(from_membership)?;
         }
-        hand_over::transfer(&self.base, running, None).await.map_err(from_membership)
+        let took = self.base.ports.clock.monotonic().saturating_sub(start);
+        metrics::histogram!("conclave_raft_step_down_seconds").record(took.as_secs_f64());
+        Ok(())
     }
 
     pub(crate) async fn remove(&self, server_id: String) -> Result<(), Error> {

@@ -241,6 +241,10 @@ impl Service for Node {
         self.scrape_metrics()
     }
 
+    fn metrics_interval(&self) -> Option<crate::metrics::internal::Interval> {
+        self.last_interval()
+    }
+
     fn header_selection(&self) -> HeaderSelection {
         match self.base.phase() {
             Phase::Unsealed(_, core) => core.header_selection(),

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use conclave_core::internal::activity::{self, Series};
 use conclave_core::{Diagnostics, Error, ErrorCode, Request, Response};
 use futures::stream::BoxStream;
 use futures::{FutureExt as _, StreamExt as _};
@@ -13,7 +14,9 @@ use futures::{FutureExt as _, StreamExt as _};
 use super::Node;
 use crate::base::Base;
 use crate::logging::{LogControl, LogFormat, LogLevel};
+use crate::metrics::internal::{Interval, Observations};
 use crate::metrics::{NodeState, Sample};
+use crate::phase::Phase;
 
 impl Diagnostics for Node {
     fn log_levels(&self) -> Result<BTreeMap<&'static str, &'static str>, Error> {
@@ -48,6 +51,30 @@ impl Diagnostics for Node {
 
 impl Node {
     pub(super) fn scrape_metrics(&self) -> String {
+        self.metrics.scrape(&self.base.config.telemetry, &self.metrics_state())
+    }
+
+    /// Vault's JSON format, if this node emulates Vault.
+    pub(super) fn last_interval(&self) -> Option<Interval> {
+        let config = &self.base.config;
+        let state = config.emulate_vault.then(|| self.metrics_state())?;
+        Some(self.metrics.interval(&config.telemetry, &state, self.base.ports.clock.wall_ms()))
+    }
+
+    /// Finishes each interval of the JSON format on time, whether or not a client reads it.
+    pub(super) fn spawn_intervals(self: &Arc<Self>) {
+        if self.base.config.emulate_vault {
+            self.base.spawn_periodic("metrics", self, INTERVAL_CHECK, (), |this, ()| {
+                Box::pin(async move {
+                    if this.metrics.has_interval_ended(this.base.ports.clock.wall_ms()) {
+                        this.last_interval();
+                    }
+                })
+            });
+        }
+    }
+
+    fn metrics_state(&self) -> NodeState {
         let (status, mut node) = (self.status.report(), NodeState::default());
         node.is_unsealed = (!self.base.is_tiebreaker()).then_some(!status.sealed);
         node.is_active = !status.sealed && !status.leads_since.is_empty();
@@ -60,7 +87,16 @@ impl Node {
             let reads = crate::ledger::rows_read() as f64;
             node.samples.push(Sample::new("conclave_state_reads_total", Vec::new(), reads));
         }
-        self.metrics.scrape(&self.base.config.telemetry, &node)
+        node.emulates_vault = self.base.config.emulate_vault;
+        if node.emulates_vault
+            && let Phase::Unsealed(_, core) = self.base.phase()
+        {
+            let convert = |Series { name, count, sum_ms, buckets }| {
+                (name, Observations { count: count as f64, sum: sum_ms, buckets })
+            };
+            node.operations = activity::report(core.kernel()).into_iter().map(convert).collect();
+        }
+        node
     }
 
     /// Streams the log until the client disconnects or loses access, or this node is sealed.
@@ -140,3 +176,6 @@ fn log() -> Result<&'static LogControl, Error> {
 const REAUTHORIZE_INTERVAL: Duration = Duration::from_secs(1);
 /// Lets a log stream show an election. A partitioned node cannot see a revocation.
 const UNCONFIRMED_MAX: Duration = Duration::from_secs(10);
+
+/// How often the node checks whether an interval of the JSON format has ended.
+const INTERVAL_CHECK: Duration = Duration::from_secs(1);

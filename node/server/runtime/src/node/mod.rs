@@ -221,6 +221,7 @@ impl Node {
         self.problems.spawn();
         self.certificates.spawn();
         self.history.spawn();
+        self.spawn_intervals();
         self.tickets.spawn();
         self.ceremonies.kept.spawn();
         crate::plugin_check::spawn(&self.base, &self.topology);

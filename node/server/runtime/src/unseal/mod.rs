@@ -197,6 +197,7 @@ impl Unsealer {
         tracing::info!("this node is unsealed");
         self.log_as_vault("post-unseal setup complete");
         self.log_as_vault("vault is unsealed");
+        metrics::counter!("conclave_core_unseals_total").increment(1);
         Ok(())
     }
 
@@ -231,6 +232,7 @@ impl Unsealer {
         self.auto().failure.clear();
         tracing::warn!(why, "this node is sealed");
         self.log_as_vault("vault is sealed");
+        metrics::counter!("conclave_core_seals_total").increment(1);
     }
 
     /// Logs a message that scripts and alert rules for Vault match, often with the prefix `core: `.

@@ -11,18 +11,21 @@ use serde_json::{Value, json};
 use crate::differential::known;
 
 /// Series whose labels and values must be equal.
-const EQUAL: [&str; 14] = [
+const EQUAL: [&str; 17] = [
     "audit_log_request_failure",
     "autopilot_failure_tolerance",
     "autopilot_healthy",
     "autopilot_node_healthy",
     "core_active",
     "core_handle_login_request_count",
+    "core_leadership_setup_failed_count",
     "expire_num_irrevocable_leases",
     "expire_num_leases",
+    "expire_register_count",
     "identity_entity_alias_count",
     "identity_entity_count",
     "raft_peers",
+    "route_create_two__count",
     "secret_kv_count",
     "secret_lease_creation",
     "token_creation",
@@ -137,6 +140,10 @@ fn check_manual(mut missing: BTreeSet<&str>) -> anyhow::Result<Vec<String>> {
     let (exported, rest) = manual.split_once("## Not exported").unwrap_or_default();
     let is_promised =
         |name: &str| exported.contains(&format!("`{}`", name.trim_start_matches("vault_")));
+    // Vault counts its own scans and rollbacks as requests to mounts.
+    missing.retain(|name| {
+        !["vault_route_list_", "vault_route_rollback_"].iter().any(|it| name.starts_with(it))
+    });
     let cells = rest.lines().filter_map(|row| row.split('|').nth(1));
     for pattern in cells.flat_map(|cell| cell.split('`').skip(1).step_by(2)) {
         let covers =

@@ -3,13 +3,14 @@
 //! Each file in `scripts/` is a list of requests that both servers receive; `script.rs` describes the
 //! format. To run one script, set `DIFFERENTIAL_SCRIPT` to its name. `round_trip` generates its
 //! requests from the OpenAPI documents. `audit` compares the audit records of the scripts, and
-//! `metrics` the exported series.
+//! `metrics` the exported series. `monitoring` has what collectors, probes and log parsers rely on.
 
 mod audit;
 mod commands;
 mod compare;
 mod known;
 mod metrics;
+mod monitoring;
 mod round_trip;
 mod script;
 mod server;

@@ -2,6 +2,7 @@
 
 use conclave_kernel::endpoint::Context;
 use conclave_kernel::errors::after_commit;
+use conclave_kernel::internal::activity::{self, Event};
 use conclave_kernel::leases::{self, BulkRevocation};
 use conclave_kernel::transaction::update;
 use conclave_kernel::{Error, ErrorCode, Response, cleanup, expiration};
@@ -16,12 +17,14 @@ use super::{accepted, token_prefix};
 pub(super) async fn revoke(cx: &mut Context<'_>, body: SyncBody) -> Result<Response, Error> {
     let waits = body.waits();
     revoke_prefix(cx, waits, false).await?;
+    activity::count_on_commit(cx.kernel, cx.call, &[Event::PrefixRevocation]);
     Ok(if waits { Response::empty() } else { accepted() })
 }
 
 /// Always waits. The caller must clean up credentials that an engine fails to revoke.
 pub(super) async fn force(cx: &mut Context<'_>) -> Result<Response, Error> {
     revoke_prefix(cx, true, true).await?;
+    activity::count_on_commit(cx.kernel, cx.call, &[Event::ForcedRevocation]);
     Ok(Response::empty())
 }
 

@@ -2,6 +2,7 @@
 
 use conclave_kernel::endpoint::Context;
 use conclave_kernel::expiration::LeaseId;
+use conclave_kernel::internal::activity::{self, Event};
 use conclave_kernel::{Error, Response, leases};
 use conclave_mount::fields::DurationMs;
 use schemars::JsonSchema;
@@ -14,6 +15,7 @@ pub(super) async fn renew(
     cx: &mut Context<'_>,
     Increment { increment }: Increment,
 ) -> Result<Response, Error> {
+    activity::count(cx.kernel, Event::LeaseRenewal);
     let not_found = || Error::invalid("lease not found");
     let (id, now_ms) = (lease_id(cx)?, cx.call.now_ms);
     if tokens::find_by_lease(cx.kernel, cx.tx, &id, now_ms)?.is_some() {

@@ -2,6 +2,7 @@
 
 use conclave_kernel::endpoint::Context;
 use conclave_kernel::expiration::LeaseId;
+use conclave_kernel::internal::activity::{self, Event};
 use conclave_kernel::internal::clock;
 use conclave_kernel::{Error, Response, leases};
 use conclave_mount::fields::Boolean;
@@ -16,6 +17,7 @@ pub(super) async fn revoke(cx: &mut Context<'_>, body: SyncBody) -> Result<Respo
     let waits = body.waits();
     let done = || if waits { Response::empty() } else { accepted() };
     let (id, now_ms) = (lease_id(cx)?, cx.call.now_ms);
+    activity::count_on_commit(cx.kernel, cx.call, &[Event::Revocation]);
     let erasure_ms = clock::erasure_ms_at(cx.tx, now_ms)?;
     if let Some((hash, token)) = tokens::find_by_lease(cx.kernel, cx.tx, &id, erasure_ms)? {
         conclave_kernel::tokens::delete(&cx.kernel.barrier, cx.tx, &hash, &token)?;

@@ -14,4 +14,5 @@ import "./people.js";
 import "./sso.js";
 import "./projects.js";
 import "./sync.js";
+import "./problems.js";
 import "./cluster.js";

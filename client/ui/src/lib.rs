@@ -116,6 +116,7 @@ const FILES: &[(&str, &str)] = files![
     "pages/policies.js",
     "pages/policy-templates.js",
     "pages/policy-versions.js",
+    "pages/problems.js",
     "pages/project-keys.js",
     "pages/project-members.js",
     "pages/projects.js",

@@ -12,6 +12,7 @@ import { isUnreachable } from "./cluster.js";
 import { HYGIENE, hygieneSummary } from "./hygiene.js";
 import { grantedSecrets } from "./mounts.js";
 import { managesPeople } from "./people.js";
+import { problems } from "./problems.js";
 
 /** @import {Content} from "../lib/dom.js" */
 /** @import {Page} from "../lib/route.js" */
@@ -33,7 +34,8 @@ export async function home() {
     mountsOf("secret", "pki"),
     mountsOf("secret", "database"),
   ]);
-  const [permitted, tracked] = await Promise.all([
+  const [listed, permitted, tracked] = await Promise.all([
+    problems(),
     Promise.all(
       CHECKS.map(
         ([label, capability, path]) => !(label === "Cluster" && namespace()) && can(path, capability),
@@ -58,6 +60,7 @@ export async function home() {
   return [
     header("Home"),
     tls?.warnings.map((/** @type {string} */ warning) => notice("warning", sentence(warning))),
+    listed,
     hasAccess
       ? div("tiles tasks", teamTasks(), engineTasks(authorities, database))
       : empty("You have no secrets yet", "Ask an administrator for a role in your project."),

@@ -202,3 +202,25 @@ tests:
         exp_samples:
           - { labels: '{alertname="ConclaveNoRecoveryShares"}', value: 1 }
       - { expr: ALERTS, eval_time: 80m, exp_samples: [] }
+  # Two nodes report the same problems. Each severity waits for its own time.
+  - interval: 1m
+    input_series:
+      - { series: 'conclave_problems{job="conclave", instance="a", id="x", severity="critical"}', values: 0x5 1x20 0x1500 }
+      - { series: 'conclave_problems{job="conclave", instance="b", id="x", severity="critical"}', values: 0x5 1x20 0x1500 }
+      - { series: 'conclave_problems{job="conclave", instance="a", id="y", severity="warning"}', values: 0x5 2x20 0x1500 }
+      - { series: 'conclave_problems{job="conclave", instance="a", id="z", severity="setup"}', values: 0x5 1x1520 }
+    promql_expr_test:
+      - { expr: ALERTS, eval_time: 5m, exp_samples: [] }
+      - expr: *firing
+        eval_time: 10m
+        exp_samples:
+          - { labels: '{alertname="ConclaveProblemCritical"}', value: 1 }
+      - expr: *firing
+        eval_time: 25m
+        exp_samples:
+          - { labels: '{alertname="ConclaveProblemCritical"}', value: 1 }
+          - { labels: '{alertname="ConclaveProblemWarning"}', value: 1 }
+      - expr: *firing
+        eval_time: 25h
+        exp_samples:
+          - { labels: '{alertname="ConclaveSetupIncomplete"}', value: 1 }

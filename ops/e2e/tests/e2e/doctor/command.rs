@@ -75,7 +75,11 @@ fn a_problem_is_dismissed_and_listed_again() {
         ("dismiss cluster_paused -ttl=7d -reason='a move'", 0, "Dismissed 1 problem until 2"),
         ("-dismissed", 3, "DISMISSED  cluster_paused\n"),
         ("-dismissed", 3, ": a move\n"),
-        ("", 3, "Dismissed: 1; -dismissed shows them.\nThe cluster is not ready for real secrets.\n"),
+        (
+            "",
+            3,
+            "Dismissed: 1; -dismissed shows them.\nThe cluster is not ready for real secrets.\n",
+        ),
         ("undismiss cluster_paused", 0, "Listed again: 1 problem.\n  cluster_paused\n"),
         ("", 3, "WARNING  cluster_paused\n"),
     ] {

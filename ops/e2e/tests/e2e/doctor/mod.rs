@@ -5,6 +5,7 @@
 mod program;
 mod table;
 
+mod alerts;
 mod command;
 mod space;
 pub(crate) mod stored;

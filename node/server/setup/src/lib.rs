@@ -22,6 +22,7 @@ mod api;
 mod invitation;
 mod join_code;
 mod layout;
+mod offsite;
 mod seal;
 mod terminal;
 

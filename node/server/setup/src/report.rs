@@ -35,7 +35,7 @@ impl Report<'_> {
         let Invitation { name, link, expire_time } = invitation;
         let shares = Vec::from_iter(shares.iter().map(|share| STANDARD.encode(share)));
         if self.format == Format::Json {
-            eprintln!("{}", self.seal_advice());
+            eprintln!("{}\n{DOCTOR}", self.seal_advice());
             return self.print_json(json!({
                 "changed": true, "shares": shares, "threshold": threshold, "link": link,
                 "expire_time": expire_time, "join_code": join_code.text(),
@@ -65,7 +65,7 @@ impl Report<'_> {
             "\n{}\n\n\
              Then choose the password of {name}, with this command or by opening the link in a\n\
              browser. The link works once, until {expire_time}.\n  \
-             conclave login {}\n\n{}\n  {}\nFor a new line, run:\n  {}\n",
+             conclave login {}\n\n{}\n  {}\nFor a new line, run:\n  {}\n\n{DOCTOR}\n",
             self.start(),
             quoted(link),
             join_advice(self.config),
@@ -125,7 +125,7 @@ impl Report<'_> {
         rows.dedup();
         let rows = rows.iter().map(|(title, path)| format!("{title:<16}{}\n", path.display()));
         String::from_iter(rows)
-            + "Copy the backups to another machine regularly. The same goes for the audit log, if\n\
+            + "Keep copies of the backups on another machine. The same goes for the audit log, if\n\
             you need more than its last gigabyte.\n"
     }
 
@@ -197,3 +197,8 @@ pub(crate) fn join_advice(config: &NodeConfig) -> String {
          It works once, for an hour. Keep it secret: it hands over the seal."
     )
 }
+
+const DOCTOR: &str = "\
+Before you store real secrets, log in and run this. It lists what is missing, such
+as a backup on another machine, or the proof that your shares work:
+  conclave doctor";

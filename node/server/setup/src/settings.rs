@@ -11,6 +11,7 @@ use serde_json::json;
 
 use crate::join_code::JoinSettings;
 use crate::layout::Layout;
+use crate::offsite::{self, Offsite};
 use crate::seal::{BLOCKS_FILE, SealChoice};
 use crate::terminal::{Question, Terminal};
 
@@ -39,6 +40,10 @@ pub(crate) struct NodeFlags {
     /// Directory of the scheduled backups [default: DIR/backups, or /var/backups/conclave]
     #[arg(long, value_name = "DIR")]
     backup_dir: Option<String>,
+    /// A second destination, on another machine: a mounted directory, s3://BUCKET/PREFIX,
+    /// gs://BUCKET/PREFIX or azure://ACCOUNT/CONTAINER/PREFIX [default: none]
+    #[arg(long, value_name = "DESTINATION", conflicts_with = "join")]
+    offsite_backups: Option<String>,
 }
 
 pub(crate) struct Settings {
@@ -48,6 +53,7 @@ pub(crate) struct Settings {
     tls: Option<[String; 2]>,
     pub(crate) seal: SealChoice,
     pub(crate) backups: String,
+    offsite: Option<Offsite>,
     /// The cluster address of the member to join through.
     member: Option<String>,
 }
@@ -91,7 +97,16 @@ impl NodeFlags {
             ensure!(!is_in_data, "choose a directory outside {}", data.display());
             Ok(path)
         })?;
-        Ok(Settings { address, listen, tls, seal, backups, member })
+        // A joining node takes the cluster's schedules.
+        let offsite = if member.is_none() { self.ask_offsite(terminal, layout)? } else { None };
+        Ok(Settings { address, listen, tls, seal, backups, offsite, member })
+    }
+
+    fn ask_offsite(&self, terminal: Terminal, layout: &Layout) -> anyhow::Result<Option<Offsite>> {
+        let (given, text) = (self.offsite_backups.as_deref(), offsite::QUESTION);
+        let question = Question { flag: "--offsite-backups", given, text, default: Some("none") };
+        let offsite = terminal.ask(question, |text| Offsite::parse(layout, text))?;
+        Ok(offsite.inspect(|offsite| offsite.advise(layout)))
     }
 
     /// The first flag that disagrees with an existing configuration.
@@ -109,7 +124,7 @@ impl NodeFlags {
             Seal::StaticFile(_) if blocks.is_none() => "key-file",
             _ => "service",
         };
-        let checks: [(_, _, Agrees<'_>); 7] = [
+        let checks: [(_, _, Agrees<'_>); 8] = [
             ("--address", &self.address, &|text| Ok(parse_address(text)? == *address)),
             ("--listen", &self.listen, &|_| {
                 Ok(self.listen_address(address, layout)? == listener.address)
@@ -127,6 +142,13 @@ impl NodeFlags {
             }),
             ("--backup-dir", &self.backup_dir, &|text| {
                 let given = Destination::Directory(path(text)?);
+                Ok(config.backups.iter().any(|schedule| schedule.destination == given))
+            }),
+            ("--offsite-backups", &self.offsite_backups, &|text| {
+                let Some(offsite) = Offsite::parse(layout, text)? else {
+                    return Ok(config.backups.windows(2).all(|it| it[0].destination == it[1].destination));
+                };
+                let given = offsite.destination(layout)?;
                 Ok(config.backups.iter().any(|schedule| schedule.destination == given))
             }),
         ];
@@ -268,7 +290,7 @@ impl Settings {
             seal = self.seal.section(),
             logs = logs,
             backups = json!(self.backups),
-        )
+        ) + &self.offsite.as_ref().map(Offsite::block).unwrap_or_default()
     }
 }
 
@@ -348,5 +370,4 @@ The data is encrypted. How should the server get its key when it starts?
   service   From a cloud key service or an HSM. It restarts unattended and
             stores no key, but cannot start while the service is unavailable.";
 const BACKUPS: &str = "\
-Where should the hourly and daily backups go? Another disk or a network file
-system is best.";
+Where should the hourly and daily backups go? Another disk is best.";

@@ -7,7 +7,7 @@ use conclave_e2e::{Api, built, repository, run};
 use conclave_testkit::{program, wait_until};
 use serde_json::{Value, json};
 
-use super::machine::{Machine, check_no_root_token, fails, input, text};
+use super::machine::{Machine, check_no_root_token, fails, input, notes, text};
 
 #[test]
 fn a_server_is_complete_and_survives_a_restart() {
@@ -43,6 +43,31 @@ fn a_server_is_complete_and_survives_a_restart() {
 }
 
 #[test]
+fn a_second_destination_gets_a_schedule_of_its_own() {
+    let machine = Machine::new();
+    let directory = machine.home.path().join("elsewhere");
+    let flags = format!("--admin anna --offsite-backups {}", directory.display());
+    let printed = notes(&mut machine.setup(&flags));
+    assert!(printed.contains("is not on NFS") && printed.contains("conclave doctor"), "{printed}");
+    assert_eq!(machine.set_up(&flags)["changed"], false);
+    for other in ["none", "s3://bucket"] {
+        fails(machine.setup(&format!("--offsite-backups {other}")), "never overwrites");
+    }
+    let _server = machine.start();
+    wait_until("the backup", || fs::read_dir(&directory).unwrap().next().is_some());
+
+    for (url, expected) in [
+        ("S3://b/a/z?region=eu-west-1", r#"aws_s3_bucket="b"path_prefix="a/z"aws_s3_region="eu-west-1""#),
+        ("azure://a/c/", r#"azure_account_name="a"azure_container_name="c"}"#),
+    ] {
+        let machine = Machine::new();
+        machine.set_up(&format!("--admin anna --offsite-backups {url}"));
+        let config = fs::read_to_string(machine.path("conclave.hcl")).unwrap();
+        assert!(config.replace([' ', '\n'], "").contains(expected), "{config}");
+    }
+}
+
+#[test]
 fn invalid_settings_and_other_files_stop_it_before_it_writes() {
     let machine = Machine::new();
     for (flags, message) in [
@@ -54,6 +79,10 @@ fn invalid_settings_and_other_files_stop_it_before_it_writes() {
         ("--admin a --seal service", "--seal-config is required"),
         ("--admin a --tls-cert missing", "cannot read missing"),
         ("--admin a --backup-dir s3://bucket", "name a directory"),
+        ("--admin a --offsite-backups ftp://host", "expected an absolute path"),
+        ("--admin a --offsite-backups azure://account", "expected an absolute path"),
+        ("--admin a --offsite-backups s3://user:key@bucket", "aws_s3_bucket"),
+        ("--admin a --offsite-backups s3://bucket?acl=public", "`region` and `endpoint`"),
         ("--admin a --join code", "cannot be used with"),
         ("--join https://127.0.0.1:1#cut", "incomplete"),
     ] {
@@ -131,16 +160,16 @@ fn a_node_that_lost_its_data_needs_the_init_token_and_respects_its_cluster_id() 
 #[ignore = "needs script"]
 fn the_questions_yield_the_same_configuration_as_the_flags() {
     let asked = Machine::new();
-    let answers = format!("0.0.0.0\n127.0.0.1:{}\n\nno\n Shares \n\n5\n\nanna\n\n", asked.port);
+    let answers = format!("0.0.0.0\n127.0.0.1:{}\n\nno\n Shares \n\nbucket\ngs://b/site\n5\n\nanna\n\n", asked.port);
     let mut script = Command::new(program("script"));
     script.args(["-qec", r#""$SERVER" setup --dir "$DIR""#, "/dev/null"]).stdin(input(&answers));
     let screen = run(script.env("SERVER", built("conclaved")).env("DIR", asked.path("")));
     for expected in ["cannot connect to", "A stolen disk", "Unseal share 5", "Setup is complete"] {
         assert!(screen.contains(expected), "{screen}");
     }
-    assert!(screen.contains("Safeguards are on"), "{screen}");
+    assert!(screen.contains("Safeguards are on") && screen.contains("conclave doctor"), "{screen}");
     let flagged = Machine { port: asked.port, ..Machine::new() };
-    assert_eq!(flagged.set_up("--seal shares --admin anna")["safeguards"], false);
+    assert_eq!(flagged.set_up("--seal shares --admin anna --offsite-backups gs://b/site")["safeguards"], false);
     let config = |machine: &Machine| fs::read_to_string(machine.path("conclave.hcl")).unwrap();
     assert_eq!(config(&asked), config(&flagged));
 }

@@ -46,9 +46,14 @@ impl Offsite {
         let mut keys = vec![("storage_type", kind.to_owned())];
         let mut segments = path.splitn(names.len() + 1, '/');
         for key in names {
-            keys.push((*key, segments.next().filter(|it| !it.is_empty()).context(EXPECTED)?.into()));
+            keys.push((
+                *key,
+                segments.next().filter(|it| !it.is_empty()).context(EXPECTED)?.into(),
+            ));
         }
-        keys.extend(segments.next().filter(|it| !it.is_empty()).map(|it| ("path_prefix", it.into())));
+        keys.extend(
+            segments.next().filter(|it| !it.is_empty()).map(|it| ("path_prefix", it.into())),
+        );
         for parameter in query.split('&').filter(|it| !it.is_empty()) {
             keys.push(match (scheme, parameter.split_once('=')) {
                 ("s3", Some(("region", value))) => ("aws_s3_region", value.into()),

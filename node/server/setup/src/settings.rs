@@ -146,7 +146,10 @@ impl NodeFlags {
             }),
             ("--offsite-backups", &self.offsite_backups, &|text| {
                 let Some(offsite) = Offsite::parse(layout, text)? else {
-                    return Ok(config.backups.windows(2).all(|it| it[0].destination == it[1].destination));
+                    return Ok(config
+                        .backups
+                        .windows(2)
+                        .all(|it| it[0].destination == it[1].destination));
                 };
                 let given = offsite.destination(layout)?;
                 Ok(config.backups.iter().any(|schedule| schedule.destination == given))

@@ -1,4 +1,5 @@
 //! Items for the other crates of this workspace. They are outside the compatibility promise.
 
+pub use crate::hygiene::backups::missing_backups;
 pub use crate::hygiene::gauges::{Scanned, refresh_hygiene};
 pub use crate::hygiene::problems::{expiring_issuers, old_secrets, risky_tokens};

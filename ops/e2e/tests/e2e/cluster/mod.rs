@@ -3,7 +3,7 @@
 mod autopilot;
 mod backups;
 mod clock;
-mod deployment;
+pub(crate) mod deployment;
 mod first_start;
 mod init_guards;
 mod readiness;

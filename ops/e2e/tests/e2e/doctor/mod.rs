@@ -6,6 +6,7 @@ mod program;
 mod table;
 
 mod alerts;
+mod backups;
 mod command;
 mod space;
 pub(crate) mod stored;

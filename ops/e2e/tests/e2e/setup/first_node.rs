@@ -57,7 +57,10 @@ fn a_second_destination_gets_a_schedule_of_its_own() {
     wait_until("the backup", || fs::read_dir(&directory).unwrap().next().is_some());
 
     for (url, expected) in [
-        ("S3://b/a/z?region=eu-west-1", r#"aws_s3_bucket="b"path_prefix="a/z"aws_s3_region="eu-west-1""#),
+        (
+            "S3://b/a/z?region=eu-west-1",
+            r#"aws_s3_bucket="b"path_prefix="a/z"aws_s3_region="eu-west-1""#,
+        ),
         ("azure://a/c/", r#"azure_account_name="a"azure_container_name="c"}"#),
     ] {
         let machine = Machine::new();
@@ -160,7 +163,10 @@ fn a_node_that_lost_its_data_needs_the_init_token_and_respects_its_cluster_id() 
 #[ignore = "needs script"]
 fn the_questions_yield_the_same_configuration_as_the_flags() {
     let asked = Machine::new();
-    let answers = format!("0.0.0.0\n127.0.0.1:{}\n\nno\n Shares \n\nbucket\ngs://b/site\n5\n\nanna\n\n", asked.port);
+    let answers = format!(
+        "0.0.0.0\n127.0.0.1:{}\n\nno\n Shares \n\nbucket\ngs://b/site\n5\n\nanna\n\n",
+        asked.port
+    );
     let mut script = Command::new(program("script"));
     script.args(["-qec", r#""$SERVER" setup --dir "$DIR""#, "/dev/null"]).stdin(input(&answers));
     let screen = run(script.env("SERVER", built("conclaved")).env("DIR", asked.path("")));
@@ -169,7 +175,10 @@ fn the_questions_yield_the_same_configuration_as_the_flags() {
     }
     assert!(screen.contains("Safeguards are on") && screen.contains("conclave doctor"), "{screen}");
     let flagged = Machine { port: asked.port, ..Machine::new() };
-    assert_eq!(flagged.set_up("--seal shares --admin anna --offsite-backups gs://b/site")["safeguards"], false);
+    assert_eq!(
+        flagged.set_up("--seal shares --admin anna --offsite-backups gs://b/site")["safeguards"],
+        false
+    );
     let config = |machine: &Machine| fs::read_to_string(machine.path("conclave.hcl")).unwrap();
     assert_eq!(config(&asked), config(&flagged));
 }

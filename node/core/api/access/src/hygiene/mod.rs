@@ -1,5 +1,6 @@
 //! `sys/access/hygiene`: what is unused, too old, too powerful or about to expire.
 
+pub(crate) mod backups;
 mod certificates;
 mod deleted_sources;
 mod expiries;
@@ -16,6 +17,7 @@ use conclave_kernel::endpoint::Context;
 use conclave_kernel::wall_time::WallTime;
 use conclave_kernel::{Error, Kernel, Response};
 use conclave_mount::fields::{DurationMs, Integer, StringList};
+use conclave_routes::problems::Finding;
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::json;
@@ -125,14 +127,9 @@ impl Report {
     }
 
     fn check_backups(&mut self, kernel: &Kernel) -> Result<(), Error> {
-        let schedules = kernel.operator.backup_statuses()?;
-        if schedules.is_empty() {
-            return self.add(NO_BACKUP, "cluster", None, "no backups are scheduled");
-        }
-        for (name, status) in schedules {
-            if status["last_success"].as_str().is_none_or(str::is_empty) {
-                self.add(NO_BACKUP, &name, None, "this schedule has not made a backup yet")?;
-            }
+        for Finding { subject, detail, .. } in backups::missing_backups(kernel)? {
+            let name = if subject.is_empty() { "cluster" } else { &subject };
+            self.add(NO_BACKUP, name, None, &detail)?;
         }
         Ok(())
     }

@@ -7,6 +7,7 @@
 mod scans;
 mod scope;
 
+mod backups;
 mod check;
 mod leases;
 mod readiness;
@@ -51,6 +52,10 @@ async fn check_all(
     if namespace == NamespaceId::ROOT {
         for finding in readiness::settings(kernel, &mut tx)? {
             scope.add(namespace, finding);
+        }
+        match backups::findings(kernel) {
+            Ok(found) => found.into_iter().for_each(|finding| scope.add(namespace, finding)),
+            Err(error) => scope.add_gap(backups::NAME, error.message),
         }
     }
     drop(tx);

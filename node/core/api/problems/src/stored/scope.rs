@@ -68,6 +68,11 @@ impl Scope {
         }
     }
 
+    /// Notes that a check of the whole cluster could not run.
+    pub(super) fn add_gap(&mut self, check: &'static str, reason: String) {
+        self.gaps.entry(check).or_default().push((String::new(), reason));
+    }
+
     /// Adds the result of one run, or the reason why there is none.
     pub(super) fn add_outcome(
         &mut self,

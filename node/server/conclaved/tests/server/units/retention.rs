@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use conclave_server::backup::internal::advance_retention;
+use conclave_server::backup::internal::{advance_retention, checks_mut, expendable, plan_thinning};
 use conclave_server::backup::{ScheduleStatus, Series};
 use prost::Message as _;
 
@@ -100,4 +100,28 @@ fn the_stored_format_is_stable() {
     let golden = "0880dddb011080bab7031880bab7032080bab703522b0a188091f695b3a4ff2280\
                   a4de84b8c7812380bed89ab3a4ff22120f088091f695b3a4ff221080b39fd209";
     assert_eq!(hex::encode(schedule.status.encode_to_vec()), golden);
+}
+
+#[test]
+fn thinning_spares_the_newest_the_verified_and_the_one_before_a_jump() {
+    let mut schedule = Schedule::default();
+    schedule.back_up([1, YEAR, YEAR + 1, 2]);
+    let foreign = [Series::new("hourly", &[2; 16]).name(0), format!("{}.x.part", series().name(0))];
+    schedule.files.extend(foreign);
+    let deletable = |schedule: &Schedule| {
+        let files = schedule.files.iter().map(|name| (name.clone(), 1)).collect();
+        let found = expendable(&schedule.status, &series(), files);
+        BTreeSet::from_iter(found.into_iter().map(|(name, _)| name))
+    };
+    assert_eq!(deletable(&schedule), names(&[YEAR, YEAR + 1]));
+    checks_mut(&mut schedule.status).verified_name = series().name(YEAR * HOUR_MS);
+    assert_eq!(deletable(&schedule), names(&[YEAR + 1]));
+}
+
+#[test]
+fn thinning_takes_from_the_longest_schedule_and_never_in_vain() {
+    let schedules = [2, 5].map(|count| vec![(String::new(), 10); count]);
+    let plans = [0, 21, 41, 70, 71].map(|missing| plan_thinning(&schedules, missing));
+    let expected = [Some([0, 0]), Some([0, 3]), Some([1, 4]), Some([2, 5]), None];
+    assert_eq!(plans, expected.map(|counts| counts.map(Vec::from)));
 }

@@ -5,6 +5,7 @@ mod server;
 use std::sync::Arc;
 
 use conclave_backup::BackupStore;
+use conclave_backup::internal::checksum;
 use conclave_buckets::internal::{ATTEMPTS_MAX, Services, Store, guarded};
 use conclave_cloud::Cloud;
 use conclave_config::{Destination, NodeConfig, Overrides};
@@ -89,7 +90,7 @@ impl Fixture {
         self.state().fault = fault;
     }
 
-    /// Stores, lists and deletes a backup, and returns the requests.
+    /// Stores, lists, reads and deletes a backup, and returns the requests.
     async fn cycle(&self, store: &dyn BackupStore, data: &[u8]) -> anyhow::Result<Vec<String>> {
         let file = self.directory.path().join("backup");
         std::fs::write(&file, data)?;
@@ -97,6 +98,8 @@ impl Fixture {
         let sizes = store.list("a").await?;
         anyhow::ensure!(sizes.get("a.snap") == Some(&(data.len() as u64)), "it is not listed");
         assert_eq!(self.state().objects[&format!("{PREFIX}a.snap")], data);
+        let sha256 = store.read_checksum("a.snap", data.len() as u64).await?;
+        anyhow::ensure!(sha256 == checksum(&file)?, "it differs");
         store.delete("a.snap").await?;
         assert!(self.state().objects.is_empty());
         Ok(self.state().requests.clone())
@@ -233,5 +236,21 @@ async fn settings_select_the_url_or_name_their_fault() {
         let opened = fixture.open(&format!("{service} {keys}"));
         let found = opened.map_or_else(|error| format!("{error:#}"), |store| store.connection.url);
         assert!(found.contains(expected) && !found.contains("hidden"), "{keys}: {found}");
+    }
+}
+
+/// Opening a store sends no request.
+#[tokio::test]
+async fn a_bucket_at_a_loopback_address_is_on_the_machine() {
+    let fixture = Fixture::new();
+    for (endpoint, expected) in [
+        ("", true),
+        ("http://192.0.2.1:9000", true),
+        ("http://127.0.0.2:9000", false),
+        ("http://[::1]:9000", false),
+        ("http://minio.LocalHost.:9000", false),
+    ] {
+        let store = guarded(fixture.open(&format!("{S3} aws_s3_endpoint = {endpoint:?}")));
+        assert_eq!(store.is_off_machine(), expected, "{endpoint}");
     }
 }

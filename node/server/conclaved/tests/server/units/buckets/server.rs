@@ -30,7 +30,7 @@ pub(super) enum Fault {
 #[derive(Default)]
 pub(super) struct State {
     pub(super) objects: BTreeMap<String, Vec<u8>>,
-    /// Each request's method, path and checksum.
+    /// Each request's method, path, and checksum or range.
     pub(super) requests: Vec<String>,
     pub(super) authorization: String,
     /// The numbers of the requests that fail, and how.
@@ -61,7 +61,12 @@ impl Server {
         let mut state = self.state.lock().unwrap();
         let number = state.requests.len();
         let checksum = request.header("content-md5");
-        state.requests.push(format!("{} {} {checksum}", request.method, request.path));
+        state.requests.push(format!(
+            "{} {} {checksum}{}",
+            request.method,
+            request.path,
+            request.header("range")
+        ));
         state.authorization = request.header("authorization").to_owned();
         let fault = state.fault.clone().filter(|(numbers, _)| numbers.contains(&number));
         let (status, body) = match fault.map(|(_, fault)| fault) {
@@ -130,6 +135,12 @@ impl State {
         }
         let joins = query.contains_key("uploadId") || query.contains_key("comp");
         match (method.as_str(), query.get("partNumber").or(query.get("blockid"))) {
+            ("GET", _) if query.is_empty() => {
+                let (first, last) =
+                    request.header("range")["bytes=".len()..].split_once('-').unwrap();
+                let range = first.parse::<usize>().unwrap()..=last.parse().unwrap();
+                return (206, String::from_utf8(self.objects[&key][range].to_vec()).unwrap());
+            }
             ("GET", _) => return (200, self.list(&query["prefix"])),
             ("DELETE", _) if joins => self.parts.clear(),
             ("DELETE", _) if self.objects.remove(&key).is_none() => {

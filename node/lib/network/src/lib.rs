@@ -8,6 +8,8 @@
 mod deprecated;
 mod dns;
 mod footprint;
+#[doc(hidden)]
+pub mod internal;
 mod outbound;
 mod rule;
 mod shares;

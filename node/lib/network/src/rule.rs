@@ -13,9 +13,9 @@ use crate::ValidationRule;
 /// own credentials. The default permits every other address; an allow-list narrows it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct AddressRule {
-    networks: Vec<IpNet>,
+    pub(crate) networks: Vec<IpNet>,
     /// Lower case. A name that starts with a dot matches every subdomain.
-    names: Vec<String>,
+    pub(crate) names: Vec<String>,
     pub(crate) validation: ValidationRule,
 }
 

@@ -16,6 +16,8 @@ mod error;
 mod headers;
 mod init_rules;
 mod initialize;
+#[doc(hidden)]
+pub mod internal;
 mod key_service;
 mod labels;
 mod listener;
@@ -28,6 +30,7 @@ mod sanitized;
 mod seal;
 mod section;
 mod settings;
+mod shared;
 mod source;
 mod storage;
 mod telemetry;

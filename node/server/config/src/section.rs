@@ -142,7 +142,7 @@ impl Section {
     /// `api_addr`, as in Vault.
     fn recognize(&mut self, key: &str) {
         #[cfg(test)]
-        super::tests::record_key(key);
+        super::tests::record_key(&self.dotted_path, key);
         self.known.insert(key.to_owned());
         let joined = key.replace('_', "");
         let is_variant = |other: &String| {

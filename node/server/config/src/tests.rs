@@ -13,7 +13,7 @@ mod labels;
 mod reference;
 mod vault;
 
-pub(crate) use reference::record_key;
+pub(crate) use reference::{keys_by_block, record_key};
 
 const MINIMAL: &str = r#"{
     "listener": {"tcp": {"address": "127.0.0.1:8200"}},

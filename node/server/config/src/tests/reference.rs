@@ -41,12 +41,19 @@ user_lockout "all" {}
 "#;
 
 thread_local! {
-    static KEYS: RefCell<BTreeSet<String>> = RefCell::default();
+    static KEYS: RefCell<BTreeSet<(String, String)>> = RefCell::default();
 }
 
 /// Records a key that the parser looks up.
-pub(crate) fn record_key(key: &str) {
-    KEYS.with_borrow_mut(|keys| keys.insert(key.to_owned()));
+pub(crate) fn record_key(dotted_path: &str, key: &str) {
+    let block = dotted_path.split(['.', '[']).next().unwrap_or_default();
+    KEYS.with_borrow_mut(|keys| keys.insert((block.to_owned(), key.to_owned())));
+}
+
+/// Every key that the parser looks up, after its top-level block. That is empty for a top-level key.
+pub(crate) fn keys_by_block() -> BTreeSet<(String, String)> {
+    parse(EVERY_BLOCK).expect("it is valid");
+    KEYS.take()
 }
 
 fn assert_documented(names: impl IntoIterator<Item = String>) {
@@ -60,8 +67,7 @@ fn assert_documented(names: impl IntoIterator<Item = String>) {
 
 #[test]
 fn every_key_is_in_the_reference() {
-    parse(EVERY_BLOCK).expect("it is valid");
-    let keys = KEYS.take();
+    let keys = BTreeSet::from_iter(keys_by_block().into_iter().map(|(_, key)| key));
     assert!(["max_lease_ttl", "socket_mode"].iter().all(|key| keys.contains(*key)));
     assert_documented(keys);
 }

@@ -4,7 +4,8 @@ use crate::{AddressRule, ValidationRule};
 
 /// The entries of an allow-list in their canonical form, which [`AddressRule::parse`] accepts.
 pub fn allowed(rule: &AddressRule) -> Vec<String> {
-    let name = |name: &String| if name.starts_with('.') { format!("*{name}") } else { name.clone() };
+    let name =
+        |name: &String| if name.starts_with('.') { format!("*{name}") } else { name.clone() };
     let networks = rule.networks.iter().map(|network| network.trunc().to_string());
     networks.chain(rule.names.iter().map(name)).collect()
 }

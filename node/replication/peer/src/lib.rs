@@ -134,6 +134,11 @@ pub trait PeerHandler: Send + Sync + 'static {
         None
     }
 
+    /// The encoded settings that members share, for status responses.
+    fn shared_settings(&self) -> Option<Bytes> {
+        None
+    }
+
     /// The node's own verdict on its health, for status responses.
     fn health_report(&self) -> Option<HealthReport> {
         None

@@ -9,7 +9,7 @@
 //! | Request for the seal record | [`NODE_NAME`] |
 //! | Join redirect | [`LEADER`] |
 //! | Announcement | [`REACHED`] |
-//! | Status response | [`LABELS`], [`MISSING_PLUGINS`], [`LEADER_SETTINGS`], [`HEALTH`] |
+//! | Status response | [`LABELS`], [`MISSING_PLUGINS`], [`LEADER_SETTINGS`], [`SHARED_SETTINGS`], [`HEALTH`] |
 //! | Status refusal | [`HEALTH`] |
 
 use std::collections::BTreeMap;
@@ -85,13 +85,17 @@ pub(crate) fn encode_status(
     message: v1::StatusReply,
     report: MemberReport,
 ) -> Response<v1::StatusReply> {
-    let MemberReport { labels, missing_plugins, health, leader_settings } = report;
+    let MemberReport { labels, missing_plugins, health, leader_settings, shared_settings } = report;
     let mut response = Response::new(message);
     let metadata = response.metadata_mut();
     insert(metadata, LABELS, labels.map(|labels| labels.to_bytes()));
     insert(metadata, MISSING_PLUGINS, Some(missing_plugins.to_bytes()));
     let settings = leader_settings.map(|settings| settings.join("\n").into_bytes());
     insert(metadata, LEADER_SETTINGS, settings.filter(|it| it.len() <= SETTINGS_BYTES_MAX));
+    // An empty entry tells settings that are too large from a version that has none.
+    let bounded =
+        |shared: Bytes| if shared.len() <= SHARED_BYTES_MAX { shared.into() } else { Vec::new() };
+    insert(metadata, SHARED_SETTINGS, shared_settings.map(bounded));
     insert(metadata, HEALTH, health.map(|health| health.to_bytes()));
     response
 }
@@ -118,6 +122,7 @@ fn report(metadata: &MetadataMap) -> MemberReport {
         labels: labels(metadata),
         leader_settings: text(metadata, LEADER_SETTINGS)
             .map(|list| list.lines().map(str::to_owned).collect()),
+        shared_settings: get(metadata, SHARED_SETTINGS),
         missing_plugins: MissingPlugins::from_bytes(&missing_plugins),
         health: get(metadata, HEALTH).and_then(|bytes| HealthReport::from_bytes(&bytes)),
     }
@@ -147,6 +152,9 @@ const NODE_NAME: &str = "conclave-node-name-bin";
 /// One setting on each line.
 const LEADER_SETTINGS: &str = "conclave-leader-settings-bin";
 const SETTINGS_BYTES_MAX: usize = 2048;
+const SHARED_SETTINGS: &str = "conclave-shared-settings-bin";
+/// In base64 and with the other entries, this stays below the limit of 16 KiB on headers.
+const SHARED_BYTES_MAX: usize = 8192;
 const HEALTH: &str = "conclave-health-bin";
 /// The leader's peer address, as `host:port`.
 const LEADER: &str = "conclave-leader";
@@ -174,6 +182,7 @@ mod tests {
             missing_plugins,
             health,
             leader_settings: Some(Vec::new()),
+            shared_settings: Some(Bytes::from_static(b"{}")),
         };
         let response = encode_status(v1::StatusReply::default(), report.clone());
         let entry = |key| get(response.metadata(), key).unwrap().to_vec();

@@ -188,6 +188,7 @@ impl Peer for PeerService {
             labels: Some(self.handler.labels()),
             missing_plugins: self.handler.missing_plugins(),
             leader_settings: self.handler.leader_settings(),
+            shared_settings: self.handler.shared_settings(),
             health: self.handler.health_report(),
         };
         Ok(metadata::encode_status(v1::StatusReply { info: self.handler.info(), ..reply }, report))

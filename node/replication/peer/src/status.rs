@@ -1,5 +1,6 @@
 //! The status call, which returns a member's Raft status and its report about itself.
 
+use bytes::Bytes;
 use conclave_proto::v1;
 use conclave_raft::{PeerError, Target};
 use conclave_topology::{HealthReport, Labels, MissingPlugins};
@@ -21,6 +22,9 @@ pub struct MemberReport {
     pub health: Option<HealthReport>,
     /// Its settings that matter when it leads. `None` if its version does not report them.
     pub leader_settings: Option<Vec<String>>,
+    /// The settings that members share, encoded by the node. `None` if its version does not report
+    /// them, and empty if they are too large.
+    pub shared_settings: Option<Bytes>,
 }
 
 impl TonicTransport {

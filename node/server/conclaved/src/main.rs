@@ -10,7 +10,7 @@ use std::process::ExitCode;
 use clap::{CommandFactory, Parser, Subcommand};
 use conclave_server::commands::{audit, dev, export_backup, recover, rejoin, reload, server};
 use conclave_server::import_vault;
-use conclave_setup::{AddNode, RecoverAdmin, Setup};
+use conclave_setup::{AddNode, Configure, RecoverAdmin, Setup};
 
 /// The Conclave server
 #[derive(Parser)]
@@ -28,6 +28,9 @@ enum Command {
     /// Print the command that sets up another node of this server's cluster
     #[command(after_help = "Example:\n  sudo conclaved add-node")]
     AddNode(AddNode),
+    /// Change a setting that members share in this node's configuration files
+    #[command(after_help = CONFIGURE_EXAMPLES)]
+    Configure(Configure),
     /// Invite an administrator with the recovery shares, when none can log in
     #[command(after_help = RECOVER_ADMIN_EXAMPLES)]
     RecoverAdmin(RecoverAdmin),
@@ -79,6 +82,13 @@ Examples:
 
 See docs/start/first-server.md.";
 
+const CONFIGURE_EXAMPLES: &str = "\
+`conclave doctor` prints this command for a node that differs from the others.
+Restart the node afterwards.
+
+Example:
+  sudo conclaved configure --config /etc/conclave 'max_lease_ttl = \"8h\"'";
+
 const RECOVER_ADMIN_EXAMPLES: &str = "\
 Run it on the leader's machine, while the server is running and unsealed. The
 shares are read from the terminal or from standard input.
@@ -113,6 +123,7 @@ fn main() -> ExitCode {
     let outcome = match Arguments::parse_from(std::env::args_os().map(with_two_dashes)).command {
         Command::Setup(setup) => setup.run(conclave_server::plugins()),
         Command::AddNode(add_node) => add_node.run(),
+        Command::Configure(configure) => configure.run(),
         Command::RecoverAdmin(recover_admin) => recover_admin.run(),
         Command::Server(arguments) => arguments.run(conclave_server::plugins()),
         Command::Reload(arguments) => reload::run(arguments),

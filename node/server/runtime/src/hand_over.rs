@@ -6,6 +6,7 @@ use conclave_core::Hold;
 use conclave_raft::MembershipError;
 
 use crate::base::Base;
+use crate::config::internal::HAND_OVER_DEFAULT;
 use crate::phase::Phase;
 use crate::running::Running;
 
@@ -31,7 +32,7 @@ pub(crate) async fn prepare_removal(base: &Base, running: &Running, node_id: u64
 /// shortens the configured limit. `None` on a sealed node.
 pub(crate) async fn prepare(base: &Base, cap: Duration) -> Option<Hold> {
     let Phase::Unsealed(_, core) = base.phase() else { return None };
-    let limit = base.config.hand_over_timeout.unwrap_or(DEFAULT_TIMEOUT).min(cap);
+    let limit = base.config.hand_over_timeout.unwrap_or(HAND_OVER_DEFAULT).min(cap);
     tokio::select! {
         biased;
         hold = Box::pin(core.kernel().hold_outside_calls(limit)) => Some(hold),
@@ -39,6 +40,3 @@ pub(crate) async fn prepare(base: &Base, cap: Duration) -> Option<Hold> {
         () = base.wait_for_phase(|phase| !phase.has_core(&core)) => None,
     }
 }
-
-/// The stop timeouts of the systemd unit, the chart and the Compose file allow for this.
-const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);

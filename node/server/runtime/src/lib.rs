@@ -43,6 +43,7 @@ mod certificates;
 mod history;
 mod kept_rekey;
 mod key_ceremonies;
+mod member_settings;
 mod membership;
 mod peer_unseal;
 mod plugin_check;

@@ -86,6 +86,7 @@ impl Reloader<'_> {
     }
 
     fn apply(&self, fresh: &NodeConfig) -> anyhow::Result<()> {
+        self.node.settings.on_reload(fresh);
         self.node.set_space(fresh.storage.space);
         self.logging.set_level(fresh.log_level)?;
         self.logging.set_file(fresh.log_file.as_deref()).context("cannot open `log_file`")?;

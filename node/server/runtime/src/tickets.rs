@@ -15,6 +15,7 @@ use base64::engine::general_purpose::STANDARD;
 use conclave_core::key_ceremonies::RootStep;
 use conclave_core::{Error, ErrorCode, Operation, Request, Response};
 use conclave_ports::Ports;
+use ring::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
 use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -24,8 +25,9 @@ use crate::audit::fields;
 use crate::auditor::Auditor;
 use crate::base::Base;
 use crate::data_dir::layout::TICKETS;
-use crate::errors::internal;
+use crate::errors;
 use crate::files::{make_private_dir, write_private};
+use crate::member_settings::MemberSettings;
 use crate::topology::Topology;
 
 /// What redeeming a ticket does.
@@ -54,9 +56,33 @@ pub fn issue(
     ttl: Duration,
     ports: &Ports,
 ) -> anyhow::Result<()> {
-    make_private_dir(&data_dir.join(TICKETS))?;
-    let expires_ms = ports.clock.wall_ms().saturating_add(ttl.as_millis().try_into()?);
-    Ticket { expires_ms, claimant: None, grant }.save(&file_of(data_dir, secret))
+    internal::issue(data_dir, secret, (grant, None), ttl, ports)
+}
+
+/// Items for the other crates of this workspace. They are outside the compatibility promise.
+#[doc(hidden)]
+pub mod internal {
+    use super::{Duration, Grant, Path, Ports, TICKETS, Ticket, file_of, make_private_dir};
+
+    /// The field of the response with the node's shared settings: in base64, a nonce and their
+    /// encryption with AES-256-GCM.
+    pub const SHARED_SETTINGS: &str = "shared_settings";
+
+    /// Like [`issue`](super::issue). With a key, the response also has [`SHARED_SETTINGS`].
+    ///
+    /// # Errors
+    /// The data directory cannot be written.
+    pub fn issue(
+        data_dir: &Path,
+        secret: &str,
+        (grant, settings_key): (Grant, Option<[u8; 32]>),
+        ttl: Duration,
+        ports: &Ports,
+    ) -> anyhow::Result<()> {
+        make_private_dir(&data_dir.join(TICKETS))?;
+        let expires_ms = ports.clock.wall_ms().saturating_add(ttl.as_millis().try_into()?);
+        Ticket { expires_ms, claimant: None, grant, settings_key }.save(&file_of(data_dir, secret))
+    }
 }
 
 /// Redeems tickets, and deletes the expired ones.
@@ -64,6 +90,7 @@ pub(crate) struct Tickets {
     base: Arc<Base>,
     topology: Arc<Topology>,
     auditor: Arc<Auditor>,
+    settings: Arc<MemberSettings>,
     claiming: Mutex<()>,
 }
 
@@ -73,6 +100,10 @@ struct Ticket {
     /// The hash of the first request's `claimant`, with which a lost response can be fetched again.
     claimant: Option<String>,
     grant: Grant,
+    /// Authenticates the shared settings to a new node, which cannot verify this node's certificate.
+    /// They have no secret, and the key decrypts nothing else.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    settings_key: Option<[u8; 32]>,
 }
 
 #[derive(Deserialize)]
@@ -87,9 +118,16 @@ impl Tickets {
         base: &Arc<Base>,
         topology: &Arc<Topology>,
         auditor: &Arc<Auditor>,
+        settings: &Arc<MemberSettings>,
     ) -> Arc<Self> {
         let (base, topology, auditor) = (base.clone(), topology.clone(), auditor.clone());
-        Arc::new(Self { base, topology, auditor, claiming: Mutex::default() })
+        Arc::new(Self {
+            base,
+            topology,
+            auditor,
+            settings: settings.clone(),
+            claiming: Mutex::default(),
+        })
     }
 
     pub(crate) fn spawn(self: &Arc<Self>) {
@@ -116,22 +154,27 @@ impl Tickets {
         let audit = self.auditor.begin(PATH, json!({})).await?;
         let this = self.clone();
         let claimed = tokio::task::spawn_blocking(move || this.claim(&body)).await;
-        let outcome = claimed.map_err(internal).flatten().and_then(|grant| match grant {
-            Grant::JoinSettings(_) if self.topology.record()?.has_tiebreaker() => {
-                Err(Error::new(ErrorCode::PermissionDenied, HAS_TIEBREAKER))
-            }
-            Grant::JoinSettings(text) | Grant::KeyHolderSettings(text) => {
-                Ok(("join settings", json!({"settings": text})))
-            }
-            Grant::GenerateRoot => Ok(("generate-root", self.start_root_generation()?)),
-        });
+        let outcome =
+            claimed.map_err(errors::internal).flatten().and_then(|ticket| match ticket.grant {
+                Grant::JoinSettings(_) if self.topology.record()?.has_tiebreaker() => {
+                    Err(Error::new(ErrorCode::PermissionDenied, HAS_TIEBREAKER))
+                }
+                Grant::JoinSettings(text) | Grant::KeyHolderSettings(text) => {
+                    let mut data = json!({"settings": text});
+                    if let Some(key) = ticket.settings_key {
+                        data[internal::SHARED_SETTINGS] = self.encrypted_settings(&key)?.into();
+                    }
+                    Ok(("join settings", data))
+                }
+                Grant::GenerateRoot => Ok(("generate-root", self.start_root_generation()?)),
+            });
         audit.end(outcome.as_ref().map(|(grant, _)| fields(json!({"grant": grant})))).await;
         let (grant, data) = outcome?;
         tracing::info!(grant, client = ?request.client, "a ticket was redeemed");
         Response::json(&data)
     }
 
-    fn claim(&self, body: &Body) -> Result<Grant, Error> {
+    fn claim(&self, body: &Body) -> Result<Ticket, Error> {
         let _claiming = self.claiming.lock().unwrap_or_else(PoisonError::into_inner);
         let file = file_of(&self.base.config.storage.path, &body.ticket);
         let denied = |message: &str| Error::new(ErrorCode::PermissionDenied, message);
@@ -141,8 +184,18 @@ impl Tickets {
         if *ticket.claimant.get_or_insert_with(|| claimant.clone()) != claimant {
             return Err(denied("the code has already been used"));
         }
-        ticket.save(&file).map_err(internal)?;
-        Ok(ticket.grant)
+        ticket.save(&file).map_err(errors::internal)?;
+        Ok(ticket)
+    }
+
+    /// The settings that this node runs with now, which may be newer than the ticket.
+    fn encrypted_settings(&self, key: &[u8; 32]) -> Result<String, Error> {
+        let (nonce, mut bytes) = (self.base.ports.random(), self.settings.encoded().to_vec());
+        let key = UnboundKey::new(&AES_256_GCM, key).expect("AES-256 takes 32 bytes");
+        LessSafeKey::new(key)
+            .seal_in_place_append_tag(Nonce::assume_unique_for_key(nonce), Aad::empty(), &mut bytes)
+            .map_err(|_| Error::internal("cannot encrypt the settings"))?;
+        Ok(STANDARD.encode([&nonce[..], &bytes].concat()))
     }
 
     fn start_root_generation(&self) -> Result<Value, Error> {
@@ -213,6 +266,10 @@ mod tests {
             r#"{"expires_ms":1,"claimant":null,"grant":"generate_root"}"#,
             r#"{"expires_ms":1,"claimant":"ab","grant":{"join_settings":"cd"}}"#,
             r#"{"expires_ms":1,"claimant":null,"grant":{"key_holder_settings":"cd"}}"#,
+            &format!(
+                r#"{{"expires_ms":1,"claimant":null,"grant":{{"join_settings":"cd"}},"settings_key":[{}]}}"#,
+                ["7"; 32].join(",")
+            ),
         ] {
             let ticket: Ticket = serde_json::from_str(stored).unwrap();
             assert_eq!(serde_json::to_string(&ticket).unwrap(), stored);

@@ -3,12 +3,14 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 
+use bytes::Bytes;
 use conclave_core::Error;
 use conclave_raft::RaftStatus;
 use conclave_topology::{Cause, HealthReport, Labels, MissingPlugins, Record};
 use prost::Message;
 
 use crate::base::Base;
+use crate::config::internal::SharedSettings;
 use crate::errors::internal;
 
 pub(crate) struct Topology {
@@ -27,6 +29,8 @@ struct Known {
     /// The health reports of the other members that responded to their latest status request.
     health: BTreeMap<u64, HealthReport>,
     leader_settings: BTreeMap<u64, Option<Vec<String>>>,
+    /// Each member's shared settings as it sent them, and decoded.
+    shared_settings: BTreeMap<u64, (Bytes, Option<Arc<SharedSettings>>)>,
     /// The record as it was last read.
     record: Option<Record>,
 }
@@ -88,6 +92,25 @@ impl Topology {
         self.known().leader_settings.insert(node_id, settings);
     }
 
+    /// Another member's shared settings, if it has sent any. They may be too large or unreadable.
+    pub(crate) fn shared_settings(&self, node_id: u64) -> Option<Option<Arc<SharedSettings>>> {
+        self.known().shared_settings.get(&node_id).map(|(_, decoded)| decoded.clone())
+    }
+
+    pub(crate) fn set_shared_settings(&self, node_id: u64, encoded: Option<Bytes>) {
+        let known = &mut self.known().shared_settings;
+        let Some(encoded) = encoded else { return drop(known.remove(&node_id)) };
+        if known.get(&node_id).is_none_or(|(old, _)| *old != encoded) {
+            let decoded = serde_json::from_slice(&encoded).ok().map(Arc::new);
+            known.insert(node_id, (encoded, decoded));
+        }
+    }
+
+    /// The standbys in the record as it was last read.
+    pub(crate) fn standbys(&self) -> Vec<u64> {
+        self.known().record.iter().flat_map(|record| record.standbys.iter().copied()).collect()
+    }
+
     pub(crate) fn on_report(&self, node_id: u64, labels: Labels) {
         self.known().reported.insert(node_id, labels);
     }
@@ -123,6 +146,7 @@ impl Topology {
         let is_member = |id: u64| status.members.iter().any(|view| view.member.node_id == id);
         self.known().health.retain(|id, _| is_member(*id));
         self.known().leader_settings.retain(|id, _| is_member(*id));
+        self.known().shared_settings.retain(|id, _| is_member(*id));
         self.known().reported.retain(|id, _| is_member(*id));
         self.known().missing_plugins.retain(|id, _| is_member(*id));
     }

@@ -6,6 +6,7 @@ use std::path::Path;
 use anyhow::{Context, bail, ensure};
 use conclave_runtime::commands::check_owner;
 use conclave_runtime::config::NodeConfig;
+use conclave_runtime::config::internal::output_directories;
 use conclave_runtime::node::offline::OfflineNode;
 use conclave_runtime::system;
 
@@ -39,19 +40,25 @@ pub(crate) fn existing(layout: &Layout) -> anyhow::Result<Option<NodeConfig>> {
     OfflineNode::check_empty(&data).map(|()| None)
 }
 
-pub(crate) fn write(layout: &Layout, settings: &Settings) -> anyhow::Result<NodeConfig> {
-    let text = settings.render(layout);
-    NodeConfig::parse(&text, &layout.directory)?;
+/// Writes `text`, which is the rendering of `settings` with any changes for a joining node.
+pub(crate) fn write(
+    layout: &Layout,
+    settings: &Settings,
+    text: &str,
+) -> anyhow::Result<NodeConfig> {
+    let config = NodeConfig::parse(text, &layout.directory)?;
     ensure!(
         matches!(settings.seal, SealChoice::Blocks(_)) || layout.read(BLOCKS_FILE)?.is_none(),
         "{} configures another seal; move it away",
         layout.directory.join(BLOCKS_FILE).display()
     );
-    let [data, logs, _] = layout.paths();
-    for directory in [&settings.backups, data, logs] {
-        layout.create_directory(Path::new(directory))?;
+    let ([data, logs, _], outputs) = (layout.paths(), output_directories(&config));
+    for directory in
+        [data, logs].map(Path::new).into_iter().chain(outputs.iter().map(AsRef::as_ref))
+    {
+        layout.create_directory(directory)?;
     }
-    layout.allow_backups(&settings.backups)?;
+    layout.allow_writing(&outputs)?;
     settings.seal.save(layout)?;
     let is_packaged = |bytes: &Vec<u8>| PACKAGED.iter().any(|text| text.as_bytes() == bytes);
     if let Some(example) = layout.read(MAIN_FILE)?.filter(is_packaged) {

@@ -1,15 +1,17 @@
-//! The code with which a new node fetches its cluster's seal.
+//! The code with which a new node fetches its cluster's seal and shared settings.
 //!
 //! A code is a member's address and a random key, from which a ticket and an encryption key are
 //! derived. The member stores only the ticket's hash and the encrypted settings. The encryption
-//! also authenticates them, so the new node needs no CA beforehand.
+//! also authenticates them, so the new node needs no CA beforehand. The member adds its shared
+//! settings when the code is redeemed, under a third derived key.
 
 use std::net::{TcpStream, ToSocketAddrs as _};
 use std::time::Duration;
 
 use anyhow::{Context, anyhow, ensure};
 use base64::Engine as _;
-use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64;
+use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD as BASE64};
+use conclave_runtime::config::internal::SharedSettings;
 use conclave_runtime::config::{ApiAddr, NodeConfig};
 use conclave_runtime::system;
 use conclave_runtime::tickets::{self, Grant};
@@ -37,6 +39,9 @@ pub(crate) struct JoinSettings {
     pub(crate) seal: SealChoice,
     /// The certificate of the cluster's own CA; `None` if its operator supplies certificates.
     pub(crate) ca: Option<String>,
+    /// `None` if the member or the code is of an earlier release.
+    #[serde(skip)]
+    pub(crate) shared: Option<SharedSettings>,
 }
 
 impl JoinCode {
@@ -52,12 +57,14 @@ impl JoinCode {
             cluster_addr: config.cluster_addr.to_string(),
             seal: SealChoice::of(layout, config)?,
             ca: own_ca(config)?,
+            shared: None,
         })?;
         let (key, nonce) = code.cipher();
         key.seal_in_place_append_tag(nonce, Aad::empty(), &mut settings)
             .map_err(|_| anyhow!("cannot encrypt the settings"))?;
-        let grant = grant(BASE64.encode(settings));
-        let issue = || tickets::issue(data_dir, &code.ticket(), grant, TTL, &ports);
+        let shared_key = code.derive(SHARED_LABEL).as_ref().try_into()?;
+        let grant = (grant(BASE64.encode(settings)), Some(shared_key));
+        let issue = || tickets::internal::issue(data_dir, &code.ticket(), grant, TTL, &ports);
         Account::of_node(data_dir)?.run(issue)?;
         Ok(code)
     }
@@ -82,9 +89,22 @@ impl JoinCode {
         let decrypt = || {
             let mut bytes = BASE64.decode(response["settings"].as_str()?).ok()?;
             let (key, nonce) = self.cipher();
-            serde_json::from_slice(key.open_in_place(nonce, Aad::empty(), &mut bytes).ok()?).ok()
+            let plain = key.open_in_place(nonce, Aad::empty(), &mut bytes).ok()?;
+            let mut settings: JoinSettings = serde_json::from_slice(plain).ok()?;
+            if let Some(text) = response[tickets::internal::SHARED_SETTINGS].as_str() {
+                settings.shared = serde_json::from_slice(&self.decrypt_shared(text)?).ok();
+            }
+            Some(settings)
         };
         decrypt().with_context(|| format!("{} is not the server that made the code", self.member))
+    }
+
+    fn decrypt_shared(&self, text: &str) -> Option<Vec<u8>> {
+        let mut bytes = STANDARD.decode(text).ok()?;
+        let (nonce, encrypted) = bytes.split_first_chunk_mut()?;
+        let key = UnboundKey::new(&AES_256_GCM, self.derive(SHARED_LABEL).as_ref()).ok()?;
+        let nonce = Nonce::assume_unique_for_key(*nonce);
+        Some(LessSafeKey::new(key).open_in_place(nonce, Aad::empty(), encrypted).ok()?.to_vec())
     }
 
     /// The key is a URL's fragment, so a link preview does not send it anywhere.
@@ -128,5 +148,6 @@ impl JoinSettings {
     }
 }
 
+const SHARED_LABEL: &str = "conclave shared settings";
 const CONNECT_TIME_MAX: Duration = Duration::from_secs(5);
 const TTL: Duration = Duration::from_secs(3600);

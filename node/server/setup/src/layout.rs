@@ -1,5 +1,6 @@
 //! Where a server's files are, and who owns them.
 
+use std::collections::BTreeSet;
 use std::fs::{self, File, Permissions};
 use std::io::{self, Write as _};
 use std::os::unix::fs::{PermissionsExt as _, chown, fchown};
@@ -168,16 +169,19 @@ impl Layout {
         Ok(path.to_str().context("the path is not valid UTF-8")?.to_owned())
     }
 
-    /// Lets the service's sandbox write to a backup directory other than the default.
-    pub(crate) fn allow_backups(&self, path: &str) -> anyhow::Result<()> {
-        if !self.is_service() || self.paths().contains(&path) {
+    /// Lets the service's sandbox write to those of `directories` that are outside the defaults.
+    pub(crate) fn allow_writing(&self, directories: &[PathBuf]) -> anyhow::Result<()> {
+        let is_allowed = |path: &Path| self.paths().iter().any(|own| path.starts_with(own));
+        let outside: BTreeSet<_> = directories.iter().filter(|path| !is_allowed(path)).collect();
+        if !self.is_service() || outside.is_empty() {
             return Ok(());
         }
         create_parents(Path::new(DROP_IN))?;
         // With the dash, a missing backup disk does not keep the server from starting.
-        let path = format!("-{}", self.directory.join(path).display());
-        let path = serde_json::to_string(&path)?.replace('%', "%%");
-        self.create(DROP_IN, format!("[Service]\nReadWritePaths={path}\n").as_bytes())?;
+        let quote = |path: &PathBuf| serde_json::Value::from(format!("-{}", path.display()));
+        let paths = Vec::from_iter(outside.into_iter().map(|path| quote(path).to_string()));
+        let paths = paths.join(" ").replace('%', "%%");
+        self.create(DROP_IN, format!("[Service]\nReadWritePaths={paths}\n").as_bytes())?;
         Ok(fs::set_permissions(DROP_IN, Permissions::from_mode(0o644))?)
     }
 

@@ -1,16 +1,18 @@
-//! The commands that set up a server on this machine: `conclaved setup`, `add-node` and
-//! `recover-admin`.
+//! The commands that set up a server on this machine: `conclaved setup`, `add-node`,
+//! `configure` and `recover-admin`.
 //!
 //! They write an ordinary configuration and send ordinary requests, so a node does not know that it
-//! was set up this way. They replace no file of the operator's, store no share, token or link, and
-//! can be repeated after a kill at any point.
+//! was set up this way. Only `configure` changes a file of the operator's. They store no share,
+//! token or link, and can be repeated after a kill at any point.
 
 // The commands.
 mod add_node;
+mod configure_command;
 mod recover_admin;
 mod setup;
 
 // The steps of `setup`.
+mod adoption;
 mod cluster;
 mod configure;
 mod report;
@@ -27,6 +29,7 @@ mod seal;
 mod terminal;
 
 pub use add_node::AddNode;
+pub use configure_command::Configure;
 pub use recover_admin::RecoverAdmin;
 pub use setup::Setup;
 

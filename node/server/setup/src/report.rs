@@ -9,6 +9,7 @@ use conclave_runtime::config::{Destination, NodeConfig, Seal};
 use conclave_runtime::tls::{api_ca_file, canonical_domain};
 use serde_json::{Value, json};
 
+use crate::adoption::Adoption;
 use crate::cluster::Created;
 use crate::configure::MAIN_FILE;
 use crate::invitation::Invitation;
@@ -74,9 +75,9 @@ impl Report<'_> {
         ))?)
     }
 
-    pub(crate) fn joining(&self) -> anyhow::Result<()> {
+    pub(crate) fn joining(&self, settings: Option<&Adoption>) -> anyhow::Result<()> {
         if self.format == Format::Json {
-            return self.print_json(json!({"changed": true}));
+            return self.print_json(json!({"changed": true, "settings": settings}));
         }
         Ok(print(&format!(
             "\n{}\n{}\n\n{}\n\n\

@@ -52,7 +52,7 @@ pub(crate) struct Settings {
     /// The certificate and key files; `None` for the cluster's own CA.
     tls: Option<[String; 2]>,
     pub(crate) seal: SealChoice,
-    pub(crate) backups: String,
+    backups: String,
     offsite: Option<Offsite>,
     /// The cluster address of the member to join through.
     member: Option<String>,
@@ -83,12 +83,15 @@ impl NodeFlags {
             Some(true) if self.tls_cert.is_none() => None,
             has_ca => self.ask_tls(terminal, layout, &address, has_ca.unwrap_or(true))?,
         };
+        let shared = join.as_ref().and_then(|join| join.shared.as_ref());
+        let needs_backups = shared.is_none_or(|shared| shared.directories.backups.is_some());
         let (seal, member) = match join {
             Some(join) => (join.seal, Some(join.cluster_addr)),
             None => (self.ask_seal(terminal, layout)?, None),
         };
         let [data, _, default] = layout.paths().map(|path| layout.directory.join(path));
         let (given, default) = (self.backup_dir.as_deref(), default.to_str());
+        let given = given.or(default.filter(|_| !needs_backups));
         let question = Question { flag: "--backup-dir", given, text: BACKUPS, default };
         let backups = terminal.ask(question, |text| {
             ensure!(!text.contains("://"), "name a directory; a bucket can be configured later");
@@ -107,6 +110,11 @@ impl NodeFlags {
         let question = Question { flag: "--offsite-backups", given, text, default: Some("none") };
         let offsite = terminal.ask(question, |text| Offsite::parse(layout, text))?;
         Ok(offsite.inspect(|offsite| offsite.advise(layout)))
+    }
+
+    /// Whether the operator has chosen a directory for backups.
+    pub(crate) fn names_backups(&self) -> bool {
+        self.backup_dir.is_some()
     }
 
     /// The first flag that disagrees with an existing configuration.

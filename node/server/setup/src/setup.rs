@@ -7,11 +7,13 @@ use std::path::PathBuf;
 use anyhow::{Context, anyhow, bail, ensure};
 use conclave_runtime::backup::internal::Newest;
 use conclave_runtime::commands::{address_warnings, key_output};
+use conclave_runtime::config::internal::SharedSettings;
 use conclave_runtime::config::{Destination, NodeConfig};
 use conclave_runtime::node::offline::OfflineNode;
 use conclave_runtime::tls::PublicTls;
 use conclave_runtime::{Plugins, system};
 
+use crate::adoption::{Adoption, NONE_SENT};
 use crate::cluster::ClusterFlags;
 use crate::configure::{self, MAIN_FILE};
 use crate::join_code::JoinCode;
@@ -123,8 +125,8 @@ impl Setup {
             Some(config) => (self.cluster.ask(terminal)?, config),
             None => {
                 let settings = self.node.ask(terminal, layout, None)?;
-                let (plan, config) =
-                    (self.cluster.ask(terminal)?, configure::write(layout, &settings)?);
+                let plan = self.cluster.ask(terminal)?;
+                let config = configure::write(layout, &settings, &settings.render(layout))?;
                 if has_backups(&config) && !self.new_cluster {
                     eprintln!("warning: {OTHER_BACKUPS}{}", newest_backups(&config));
                 }
@@ -156,11 +158,22 @@ impl Setup {
         layout.create(CLAIM_FILE, &claim)?;
         let cluster = code.redeem(&hex::encode(claim))?;
         cluster.check_reachable()?;
+        let shared = cluster.shared.clone();
         let settings = self.node.ask(Terminal::new(!self.yes), layout, Some(cluster))?;
-        let config = configure::write(layout, &settings)?;
+        let mut text = settings.render(layout);
+        let adopt = |shared: SharedSettings| {
+            let keeps_backups = shared.directories.backups.is_none() && self.node.names_backups();
+            Adoption::apply(layout, &mut text, &shared, keeps_backups)
+        };
+        let adoption = shared.map(adopt).transpose()?;
+        let config = configure::write(layout, &settings, &text)?;
         remove_claim(layout)?;
+        match &adoption {
+            Some(adoption) => adoption.print(),
+            None => eprintln!("warning: {NONE_SENT}"),
+        }
         warn(&config);
-        self.report(layout, &config).joining()
+        self.report(layout, &config).joining(adoption.as_ref())
     }
 
     fn report<'a>(&self, layout: &'a Layout, config: &'a NodeConfig) -> Report<'a> {

@@ -59,6 +59,8 @@ kinds! {
     NodeSealed "node_sealed" Critical "The node serves no requests.";
 
     // The members' settings.
+    SettingDiffers "setting_differs" Warning "What the cluster does depends on which node leads or serves a request.";
+    RestartPending "restart_pending" Warning "The node still runs with its old settings.";
 
     // Certificates of the nodes.
     CaReplacementUnfinished "ca_replacement_unfinished" Warning

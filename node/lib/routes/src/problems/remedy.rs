@@ -1,5 +1,6 @@
 //! What an operator should do about a problem, and the command that does it.
 
+mod members;
 mod stored;
 
 use conclave_wire::internal::shell_argument as quoted;
@@ -14,6 +15,12 @@ pub enum Remedy {
     /// Unseals the node with this address.
     Unseal { address: String },
     // The members' settings.
+    /// Writes a setting, which is HCL, to the configuration that a node loads from these paths.
+    Configure { node: String, paths: Vec<String>, setting: String },
+    /// Copies a setting by hand. `reason` says why no command can.
+    CopySetting { node: String, from: String, name: String, reason: String },
+    /// Restarts a node, so that it applies its changed configuration.
+    ApplySettings { node: String },
     // Certificates of the nodes.
     /// Makes the staged CA issue the nodes' certificates.
     SwitchCa,
@@ -106,6 +113,11 @@ impl Remedy {
                 Some(format!("conclave operator unseal -address={}", quoted(address))),
             ),
             // The members' settings.
+            Self::Configure { node, paths, setting } => members::configure(node, paths, setting),
+            Self::CopySetting { node, from, name, reason } => {
+                members::copy([from, node], name, reason)
+            }
+            Self::ApplySettings { node } => members::restart(node),
             // Certificates of the nodes.
             Self::SwitchCa => (
                 "Give the output of `conclave operator ca` to every client, and then switch."

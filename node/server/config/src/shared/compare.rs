@@ -88,7 +88,8 @@ impl<'a> Comparison<'a> {
         Some(match (merged.value.credential(""), moved) {
             (Some(key), _) => Err(Obstacle::Credential(key.to_owned())),
             (None, Err(Obstacle::Path(key, path)))
- if merged.value.names(&path) && !ours.value.names(&path) => {
+                if merged.value.names(&path) && !ours.value.names(&path) =>
+            {
                 Err(Obstacle::Path(key, path))
             }
             (None, _) => Ok(merged),

@@ -71,7 +71,8 @@ pub fn rewrite(
         let base = path.parent().unwrap_or(Path::new(""));
         sources.push(Source::parse(&path.display().to_string(), &new, base)?);
         if new != old {
-            let original = String::from_utf8(bytes).map_err(|_| EditError::Encoding(path.clone()))?;
+            let original =
+                String::from_utf8(bytes).map_err(|_| EditError::Encoding(path.clone()))?;
             let mark = if original.starts_with(MARK) { MARK } else { "" };
             files.push((path, format!("{mark}{}", new.trim_start_matches(MARK))));
         }

@@ -119,16 +119,21 @@ fn every_key_is_shared_or_belongs_to_a_node() {
 /// The audit crate's tests hold its options to this table of the reference.
 #[test]
 fn every_audit_option_has_a_canonical_form() {
-    let rows = section("`audit`").lines().filter_map(|row| row.strip_prefix("| ")?.split('|').next());
+    let rows =
+        section("`audit`").lines().filter_map(|row| row.strip_prefix("| ")?.split('|').next());
     let documented: BTreeSet<_> = rows.flat_map(names_in).collect();
     let known: BTreeSet<_> = AUDIT_OPTIONS.iter().map(|(name, _)| *name).collect();
-    assert_eq!(documented, known, "update AUDIT_OPTIONS in node/server/config/src/shared/blocks.rs");
+    assert_eq!(
+        documented, known,
+        "update AUDIT_OPTIONS in node/server/config/src/shared/blocks.rs"
+    );
 }
 
 #[test]
 fn the_reference_marks_the_shared_keys() {
     let rows = section("Shared settings").lines().filter_map(|row| row.strip_prefix("| "));
-    let marked: BTreeSet<_> = rows.filter_map(|row| row.split('|').next()).flat_map(names_in).collect();
+    let marked: BTreeSet<_> =
+        rows.filter_map(|row| row.split('|').next()).flat_map(names_in).collect();
     let shared = KEYS.iter().filter(|(_, scope)| !matches!(scope, Scope::Node));
     assert_eq!(marked, shared.map(|(key, _)| *key).collect::<BTreeSet<_>>());
 }
@@ -161,7 +166,10 @@ fn equal_values_are_equal_however_they_are_written() {
         [r#"max_lease_ttl = "8h""#, r#"MaxLeaseTTL = "480m" default_lease_ttl = 28800"#],
         ["", r#"max_lease_ttl = "32d" default_lease_ttl = "768h" hand_over_timeout = "30s""#],
         ["", "ui = \"f\" acme { http_port = 80 } peer_unseal {} raft { heartbeat_ms = 100 }"],
-        ["", r#"user_lockout "all" { lockout_threshold = 5 } telemetry { usage_gauge_period = 60 }"#],
+        [
+            "",
+            r#"user_lockout "all" { lockout_threshold = 5 } telemetry { usage_gauge_period = 60 }"#,
+        ],
         [
             r#"outbound_allow = ["10.1.2.3/8", "DB.example.com.", "10.9.9.9"]"#,
             r#"outbound_allow = "db.example.com, 10.9.9.9/32, 10.0.0.0/8, 10.9.9.9""#,
@@ -192,7 +200,9 @@ fn no_credential_leaves_the_node() {
 #[test]
 fn paths_are_mapped_to_the_other_machine() {
     let local = |name: &str, path: &str| {
-        format!(r#"backup "{name}" {{ interval = 1 storage_type = "local" path_prefix = "{path}" }}"#)
+        format!(
+            r#"backup "{name}" {{ interval = 1 storage_type = "local" path_prefix = "{path}" }}"#
+        )
     };
     let file = |name: &str, path: &str| {
         format!(r#"audit "file" "{name}" {{ options {{ file_path = "{path}" }} }}"#)

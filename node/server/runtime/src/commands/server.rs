@@ -177,6 +177,7 @@ async fn serve(
     let ports = panics::with_critical_tasks(system::ports());
     let node =
         Node::new(NodeOptions { ports, plugins, ..NodeOptions::new(config.clone(), metrics) })?;
+    node.settings.set_paths(&arguments.config);
     let stop = stop_requested(arguments.exit_with_parent)?;
     // The data directory is now locked, so no other process is using the PID file.
     if let Some(path) = &config.pid_file {

@@ -151,6 +151,7 @@ impl Membership {
         self.topology.on_report(member.node_id, report.labels.unwrap_or_default());
         self.topology.set_missing_plugins(member.node_id, report.missing_plugins);
         self.topology.set_leader_settings(member.node_id, report.leader_settings);
+        self.topology.set_shared_settings(member.node_id, report.shared_settings);
         Some(reply)
     }
 

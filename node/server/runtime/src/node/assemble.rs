@@ -27,6 +27,7 @@ use crate::kept_rekey::KeptRekey;
 use crate::key_ceremonies::Ceremonies;
 use crate::kubernetes::ClusterRecord;
 use crate::local_reads::LocalReads;
+use crate::member_settings::MemberSettings;
 use crate::membership::Membership;
 use crate::metrics::Metrics;
 use crate::peer::{TonicTransport, read_join_secret};
@@ -64,6 +65,7 @@ impl Node {
         let scheduler = Scheduler::start(&ports.clock).context("starting the worker threads")?;
 
         let (topology, migrator) = (Topology::new(&base), SealMigrator::new(&base, &seals));
+        let settings = MemberSettings::new(&base, &topology, &transport);
         let contacts = Contacts::new(&config.storage.path, &transport);
         let replica = Replica::new(&base, &directory, &transport, &contacts);
         let readiness = ReadinessReporter::new(&base, space);
@@ -120,10 +122,11 @@ impl Node {
                 replica: replica.clone(),
                 base: base.clone(),
                 schedules: schedules.clone(),
+                settings: settings.clone(),
             });
             Self {
                 proofs: Proofs::host(&base, &schedules, &ceremonies),
-                tickets: Tickets::new(&base, &topology, &auditor),
+                tickets: Tickets::new(&base, &topology, &auditor, &settings),
                 history: HistoryWriter::new(&base, &transport),
                 promoter: Promoter::new(
                     &base,
@@ -153,6 +156,7 @@ impl Node {
                 health,
                 ceremonies,
                 membership,
+                settings,
                 peer_unsealer: peers,
                 auditor,
                 forwarder,

@@ -48,6 +48,7 @@
 //! | `history` | Sends the access history to the leader, and compacts it there | |
 //! | `kept_rekey` | Deletes a rekey's kept response | Which shares were last used |
 //! | `key_ceremonies` | Rekeys; generates root tokens | The attempts in progress |
+//! | `member_settings` | Compares the shared settings with the other members' | This node's, as started and as reloaded |
 //! | `membership` | Admits and removes members | The names being admitted |
 //! | `peer_unseal` | Passes the root key between members | The ephemeral key; who received the root key |
 //! | `plugin_check` | Verifies the files of registered plugins | |
@@ -101,6 +102,7 @@ use crate::init::Initializer;
 use crate::join::Joiner;
 use crate::key_ceremonies::Ceremonies;
 use crate::local_reads::LocalReads;
+use crate::member_settings::MemberSettings;
 use crate::membership::Membership;
 use crate::metrics::Metrics;
 use crate::peer_unseal::PeerUnsealer;
@@ -145,6 +147,7 @@ pub struct Node {
     history: Arc<HistoryWriter>,
     ceremonies: Arc<Ceremonies>,
     membership: Arc<Membership>,
+    pub(crate) settings: Arc<MemberSettings>,
     peer_unsealer: Arc<PeerUnsealer>,
     tickets: Arc<Tickets>,
     auditor: Arc<Auditor>,
@@ -223,6 +226,7 @@ impl Node {
         self.history.spawn();
         self.spawn_intervals();
         self.tickets.spawn();
+        self.settings.spawn();
         self.ceremonies.kept.spawn();
         crate::plugin_check::spawn(&self.base, &self.topology);
         self.local_reads.iter().for_each(LocalReads::spawn);

@@ -91,7 +91,9 @@ impl Operator for Node {
     }
 
     fn backup_statuses(&self) -> Result<Map<String, Value>, Error> {
-        self.schedules.statuses()
+        let mut statuses = self.schedules.statuses()?;
+        self.settings.mark_idle_schedules(&mut statuses);
+        Ok(statuses)
     }
 
     fn recoverability(&self) -> Option<&dyn std::any::Any> {

@@ -117,6 +117,10 @@ impl PeerHandler for Node {
         Some(self.base.config.leader_settings())
     }
 
+    fn shared_settings(&self) -> Option<Bytes> {
+        Some(self.settings.encoded())
+    }
+
     fn expects_tiebreaker(&self, name: &str) -> bool {
         self.topology.expects_tiebreaker(name)
     }

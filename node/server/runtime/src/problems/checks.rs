@@ -8,6 +8,7 @@ use super::phase;
 use crate::auditor::Auditor;
 use crate::backups::BackupScheduler;
 use crate::base::Base;
+use crate::member_settings::MemberSettings;
 use crate::replica::Replica;
 
 /// The services that checks read. Add the one that a new check needs.
@@ -16,6 +17,7 @@ pub(crate) struct Services {
     pub(crate) replica: Arc<Replica>,
     pub(crate) base: Arc<Base>,
     pub(crate) schedules: Arc<BackupScheduler>,
+    pub(crate) settings: Arc<MemberSettings>,
 }
 
 /// A check runs every few seconds and for each request of the list, in every phase, so it must not
@@ -27,6 +29,7 @@ pub(super) const CHECKS: &[Check] = &[
     // A node and its links.
     phase::check,
     // The members' settings.
+    |node| node.settings.findings(),
     // Certificates of the nodes.
     // Backups and keys.
     |node| node.schedules.node_findings(),

@@ -8,6 +8,7 @@ mod table;
 mod alerts;
 mod backups;
 mod command;
+mod members;
 mod space;
 pub(crate) mod stored;
 

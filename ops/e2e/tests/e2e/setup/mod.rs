@@ -9,3 +9,4 @@ mod joining;
 mod machine;
 mod production;
 mod recovery;
+mod shared_settings;

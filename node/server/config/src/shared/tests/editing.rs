@@ -12,7 +12,8 @@ fn the_rest_of_an_hcl_file_stays_as_it_is() {
         let check = |changed: Result<String, EditError>, expected: String| {
             assert_eq!(changed.unwrap(), expected.replace('\n', ending));
         };
-        let (text, block) = (before.replace('\n', ending), "backup \"a\" {\n  retain = 1 # Few.\n}");
+        let (text, block) =
+            (before.replace('\n', ending), "backup \"a\" {\n  retain = 1 # Few.\n}");
         let (scalar, new) = ("max_lease_ttl = 9", "backup \"a\" {\n}");
         check(set(&text, scalar), before.replace("MaxLeaseTTL = 60", scalar));
         check(set(&text, "ui = false"), before.replace("UI = true", "ui = false"));
@@ -33,10 +34,16 @@ fn every_setting_can_be_added_and_replaced_in_hcl_and_json() {
     let wanted = shared(EVERYTHING);
     for start in [
         NODE.to_owned(),
-        format!(r#"{NODE} audit "syslog" "x" {{ path = "b/c" options {{}} }} user_lockout "all" {{}}"#),
+        format!(
+            r#"{NODE} audit "syslog" "x" {{ path = "b/c" options {{}} }} user_lockout "all" {{}}"#
+        ),
         format!("{{{node}}}"),
-        format!(r#"{{{node}, "audit": {{"file": {{"a": {device}}}}}, "backup": {{"a": {schedule}}}}}"#),
-        format!(r#"{{{node}, "audit": [{{"file": {{"a": {device}}}}}], "backup": [{{"A": {schedule}}}]}}"#),
+        format!(
+            r#"{{{node}, "audit": {{"file": {{"a": {device}}}}}, "backup": {{"a": {schedule}}}}}"#
+        ),
+        format!(
+            r#"{{{node}, "audit": [{{"file": {{"a": {device}}}}}], "backup": [{{"A": {schedule}}}]}}"#
+        ),
     ] {
         let twice = wanted.settings.iter().chain(&wanted.settings);
         let text = twice.fold(start, |text, setting| set(&text, &setting.to_line()).unwrap());

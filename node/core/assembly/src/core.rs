@@ -39,7 +39,7 @@ pub struct Core {
     watchers: Arc<Hub>,
     cors: CorsCache,
     history: Arc<History>,
-    sync: conclave_sync::Reconciler,
+    pub(crate) sync: conclave_sync::Reconciler,
 }
 
 /// The optional parts of a [`Core`].
@@ -71,6 +71,7 @@ pub(crate) fn extensions() -> Extensions {
         conclave_team::routes(),
         conclave_sync::routes(),
         conclave_lost_writes::routes(),
+        conclave_problems::internal::routes(),
         conclave_oidc::routes(),
         provider::routes(),
     ];

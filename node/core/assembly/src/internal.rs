@@ -3,12 +3,13 @@
 pub use conclave_kernel::internal::activity;
 pub use conclave_kernel::internal::clock;
 pub use conclave_kernel::internal::{CaStep, api_ca};
-pub use conclave_kernel::internal::{ancestry, lineage, safeguards};
+pub use conclave_kernel::internal::{ancestry, is_for_route, lineage, safeguards};
 pub use conclave_kernel::{cluster_secrets, transaction::update};
 pub use conclave_sys_api::internal::{Recoverability, RecoverabilityHost};
 pub use conclave_sys_api::internal::{is_rekey_update, keep_cluster_response, parse_fetch};
 
 pub use crate::ceremony_audit::end_ceremony_step;
+pub use crate::monitor::tend_problems;
 pub use crate::restore::{
     BACKUP_STATUS_PREFIX, Merged, PROOFS_RECORD, Replacing, describe_contents, merge,
 };

@@ -12,6 +12,7 @@ mod deprecated;
 pub mod internal;
 mod key_names;
 mod maintenance;
+mod monitor;
 mod repair;
 mod restore;
 mod rollback;

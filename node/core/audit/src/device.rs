@@ -253,6 +253,11 @@ pub fn enter_epoch(device: &Device, epoch: u64) -> Option<u64> {
     Some(device.epoch.fetch_max(epoch, Ordering::AcqRel)).filter(|before| *before > 0)
 }
 
+/// When a device stopped accepting records, on the monotonic clock. A write in progress counts.
+pub fn stalled_since(device: &Device) -> Option<Duration> {
+    device.stalled_since()
+}
+
 /// Records a restore in a device's log, before any later request.
 pub fn record_restore(device: &Device, restore: Restore) {
     if device.control.try_send(Control::Restored(restore)).is_err() {

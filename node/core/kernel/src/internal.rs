@@ -24,3 +24,15 @@ pub use crate::trash_delay::{TrashDelay, trash_kept_ms};
 /// The version in `sys/health` and `sys/seal-status`. Vault's clients enable features by it, so it
 /// is the version of the API. Some of their parsers reject a dot after the `+`.
 pub const API_VERSION: &str = "1.21.0+conclave";
+
+/// Whether a request is for the system route with this pattern, in any namespace.
+pub fn is_for_route(kernel: &crate::Kernel, request: &crate::Request, pattern: &str) -> bool {
+    use crate::routing::{Target, cached_target};
+    let target = cached_target(kernel, &request.namespace, &request.path, request.operation);
+    matches!(target, Ok((_, Ok(Target::System { route, .. }))) if route.pattern == pattern)
+}
+
+/// Whether a call was authorized on this node's own state, which no quorum has confirmed.
+pub fn is_unconfirmed(call: &crate::call::Call<'_>) -> bool {
+    call.audit.local().is_some_and(|local| local.age_ms.is_some())
+}

@@ -16,6 +16,7 @@
 //! trash/…                       what was deleted and can be restored; see the kernel's `trash`
 //! policy-history/…              earlier versions of policies; see `conclave-sys-api`
 //! password-policies/<name>      a password policy
+//! problem-dismissals            the problems that are hidden for a time; see `conclave-problems`
 //! identity/…                    entities, aliases and groups; see `conclave-identity`
 //! oidc/…                        identity tokens and the provider, see `conclave-oidc`
 //! import/…                      what an import from Vault created; see `conclave-sys-api`

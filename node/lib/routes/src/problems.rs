@@ -6,6 +6,7 @@
 mod backups;
 mod finding;
 mod kind;
+mod node_remedy;
 mod remedy;
 
 use schemars::JsonSchema;
@@ -17,6 +18,7 @@ use crate::fields::DurationMs;
 
 pub use finding::Finding;
 pub use kind::{Kind, Severity};
+pub use node_remedy::NodeRemedy;
 pub use remedy::{Advice, Remedy};
 
 /// Lists the problems of the caller's namespace and those below it. The root namespace also has

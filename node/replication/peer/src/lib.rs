@@ -8,11 +8,14 @@
 
 mod access;
 mod append_stream;
+mod checks;
 mod client;
 mod connect;
 mod deprecated;
 mod failure;
 mod handshakes;
+#[doc(hidden)]
+pub mod internal;
 mod join;
 mod link;
 mod listener;
@@ -141,6 +144,12 @@ pub trait PeerHandler: Send + Sync + 'static {
 
     /// The node's own verdict on its health, for status responses.
     fn health_report(&self) -> Option<HealthReport> {
+        None
+    }
+
+    /// Runs the node's own checks for the list of problems.
+    #[doc(hidden)]
+    fn run_checks(&self, _request: v1::ChecksRequest) -> Option<v1::ChecksReply> {
         None
     }
 

@@ -8,6 +8,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use conclave_ports::{Ports, yield_once};
+use conclave_proto::v1::checks_server::ChecksServer;
 use conclave_proto::v1::join_server::JoinServer;
 use conclave_proto::v1::peer_server::PeerServer as PeerGrpc;
 use conclave_proto::v1::promotion_server::PromotionServer;
@@ -130,6 +131,7 @@ impl PeerServer {
             .max_concurrent_streams(STREAMS_MAX)
             .http2_max_header_list_size(HEADER_BYTES_MAX)
             .max_frame_size(FRAME_BYTES_MAX)
+            .add_service(ChecksServer::new(peer.clone()))
             .add_service(SplitServer::new(peer.clone()))
             .add_service(PromotionServer::new(peer.clone()))
             .add_service(relay.max_decoding_message_size(RELAY_MESSAGE_BYTES_MAX))

@@ -27,6 +27,8 @@ const GAUGES: &[Description] = &[
     ("conclave_local_reads_cut_off", Unit::Count, "1 while the outage allowance applies"),
     ("conclave_disk_free_bytes", Unit::Bytes, "Space available to the data directory"),
     ("conclave_clock_skew_seconds", Unit::Seconds, "Wall clock of this node minus cluster time"),
+    ("conclave_problems", Unit::Count, "Listed problems, by ID; the cluster's on the leader"),
+    ("conclave_problems_unchecked", Unit::Count, "Checks for problems that could not run"),
     ("conclave_disk_full", Unit::Count, "1 if the available space is below the reserve"),
     ("conclave_raft_term", Unit::Count, "Current Raft term"),
     ("conclave_raft_leader", Unit::Count, "1 if this node is the leader"),

@@ -243,7 +243,8 @@ impl Certificates {
         Some(self.auto.as_ref()?.lock().expect("no code panics while it holds this"))
     }
 
-    fn listeners(&self) -> impl Iterator<Item = (&Listener, &Arc<PublicTls>)> {
+    /// Each listener that has TLS, and its certificate.
+    pub(crate) fn listeners(&self) -> impl Iterator<Item = (&Listener, &Arc<PublicTls>)> {
         let all = self.base.config.listeners.iter().zip(self.served.get().into_iter().flatten());
         all.filter_map(|(listener, tls)| Some((listener, tls.as_ref()?)))
     }

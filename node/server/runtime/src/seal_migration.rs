@@ -48,8 +48,19 @@ enum Consent {
     Migration,
 }
 
+/// Why the configured seals may not unseal this node after a restart.
+#[derive(Clone)]
+pub(crate) enum SealFault {
+    /// A key cannot be read, or a key service fails. Holds the error.
+    Unusable(String),
+    /// They work, but the seal record has others, and no migration is approved.
+    Differs,
+}
+
 #[derive(Default)]
 struct State {
+    /// The result of the last comparison of the seal record with the configuration.
+    fault: Option<SealFault>,
     prepared: Option<Arc<Migration>>,
     /// Identifies, by its wrapped root keys, the seal record whose replacement is approved.
     approved: Vec<Recipient>,
@@ -88,7 +99,12 @@ impl SealMigrator {
     /// Discards the prepared migration and its keys, and forces a new check of the seals.
     pub(crate) fn reset(&self) {
         let mut state = self.state();
-        (state.prepared, state.checked) = (None, None);
+        (state.prepared, state.checked, state.fault) = (None, None, None);
+    }
+
+    /// What the last check of the seals found. Only an unsealed node checks them.
+    pub(crate) fn fault(&self) -> Option<SealFault> {
+        self.state().fault.clone()
     }
 
     /// Requires all shares of an unseal attempt to have the same `migrate` flag, so that everyone
@@ -222,14 +238,29 @@ impl SealMigrator {
         let outcome = self.prepare_migration(&record).await;
         metrics::gauge!("conclave_seal_healthy").set(f64::from(u8::from(outcome.is_ok())));
         let is_settled = matches!(outcome, Ok(None)) && self.seals.has_key_service();
+        let fault = self.fault_of(&outcome, &record);
         let prepared = outcome.unwrap_or_else(|error| {
             self.warn_about_seal(&format!("seal check failed: {error}"));
             None
         });
         let mut state = self.state();
-        state.prepared = prepared;
+        (state.prepared, state.fault) = (prepared, fault);
         let interval = if is_settled { CHECK_INTERVAL } else { RETRY_INTERVAL };
         state.checked = Some((record, now + interval));
+    }
+
+    /// A node without a `seal` block relies on key shares or on its peers, and has no seal to fail.
+    fn fault_of<T>(
+        &self,
+        outcome: &Result<Option<T>, SealError>,
+        record: &SealRecord,
+    ) -> Option<SealFault> {
+        match outcome {
+            _ if self.seals.all().is_empty() => None,
+            Err(error) => Some(SealFault::Unusable(error.to_string())),
+            Ok(Some(_)) if self.state().approved != record.recipients => Some(SealFault::Differs),
+            Ok(_) => None,
+        }
     }
 
     async fn prepare_migration(

@@ -153,6 +153,8 @@ const DERIVED: &[&str] = &[
     "lost-values",
     "lost-writes",
     "policy-history",
+    // A lost dismissal only shows its problem again.
+    "problem-dismissals",
     "quota-tokens",
     "repair",
     "versions",

@@ -10,6 +10,11 @@
 pub mod internal;
 
 // The list.
+mod dismissals;
+mod host;
+mod list;
+mod monitor;
+mod routes;
 
 // The checks of the stored state.
 mod stored;

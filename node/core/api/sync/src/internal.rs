@@ -8,4 +8,5 @@ pub use crate::lane::{INSPECT, PENDING};
 pub use crate::memory::{TENANT_BYTES_MAX, Usage};
 pub use crate::problems::problems;
 pub use crate::reader::{Problem, Wanted, Yield};
+pub use crate::reconciler::set_problems;
 pub use crate::scan::{PAGE_SECRETS_MAX, page_size};

@@ -13,6 +13,7 @@ use conclave_kernel::events::{self, WatchEvent};
 use conclave_kernel::internal::attachment;
 use conclave_kernel::transaction::update;
 use conclave_kernel::{Error, ErrorCode, Kernel, errors};
+use conclave_routes::problems::Problem;
 use conclave_sync_state::notifications::Channel;
 use conclave_sync_state::{DestinationId, store};
 use futures::future::BoxFuture;
@@ -117,6 +118,11 @@ pub(crate) fn progress_of(
         total.get_or_insert_default().add(&slot.progress);
     }
     total
+}
+
+/// Gives the notification channels the current problems of each namespace.
+pub fn set_problems(reconciler: &Reconciler, problems: BTreeMap<NamespaceId, Vec<Problem>>) {
+    lock(&reconciler.0).notifications.set_problems(problems);
 }
 
 impl Drop for Reconciler {

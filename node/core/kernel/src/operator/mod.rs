@@ -156,6 +156,13 @@ pub trait Operator: KeyCeremonies {
         Box::pin(async { None })
     }
 
+    /// The node's part in the list of problems; `None` for a simulated node. Its type belongs to
+    /// `conclave-problems`, so that a new kind of problem does not rebuild the kernel.
+    #[doc(hidden)]
+    fn problem_host(&self) -> Option<&dyn std::any::Any> {
+        None
+    }
+
     /// Metrics of this node in Prometheus' text format.
     fn metrics(&self) -> String;
 

@@ -57,6 +57,29 @@ macro_rules! kinds {
 kinds! {
     // A node and its links.
     NodeSealed "node_sealed" Critical "The node serves no requests.";
+    NodeQuarantined "node_quarantined" Critical "The node neither serves nor votes.";
+    NodeNotReady "node_not_ready" Warning "Load balancers send the node no requests.";
+    NoLeader "no_leader" Critical "Requests to the node fail, or return old data.";
+    MemberUnreachable "member_unreachable" Warning "The member neither serves nor keeps a current copy of the data.";
+    NoFailureTolerance "no_failure_tolerance" Critical "If one more voter fails, the cluster serves no requests.";
+    LinkBroken "link_broken" Warning "Requests are slower, and the cluster depends on the member that relays.";
+    WritesRefused "writes_refused" Critical "Clients cannot store anything.";
+    DiskFull "disk_full" Critical "The node cannot lead. If all voters are full, new data is refused.";
+    DiskSlow "disk_slow" Warning "Writes are slower, and the node avoids leading.";
+    AuditBlocked "audit_blocked" Critical "The node refuses or forwards the requests that it cannot audit.";
+    AuditDeviceFailing "audit_device_failing" Warning "The device's log misses requests.";
+    SealFailing "seal_failing" Critical "The node may stay sealed after its next restart.";
+    ClockSkew "clock_skew" Warning "Other systems may reject the node's certificates, codes and tokens.";
+    ClockHold "clock_hold" Critical "Nothing that has expired is erased or revoked.";
+    ClusterPaused "cluster_paused" Warning "Revocations, rotations and scheduled backups wait.";
+    TlsCertificateWarning "tls_certificate_warning" Warning "Clients will reject the node unless its certificate is replaced.";
+    TlsCertificateInvalid "tls_certificate_invalid" Critical "Clients reject the node.";
+    NoChildProcesses "no_child_processes" Warning "Database drivers and plugins fail while the node leads.";
+    MissingPlugins "missing_plugins" Warning "The mounts of these plugins fail while the node leads.";
+    LostWrites "lost_writes" Warning "Changes that clients saw succeed may be missing.";
+    NotFenced "not_fenced" Warning "Clients may still get old data from the lost members.";
+    RivalCluster "rival_cluster" Critical "Clients write to different clusters, and one side's writes will be lost.";
+    TiebreakerExposed "tiebreaker_exposed" Warning "Whoever controls the tiebreaker's site can obtain the root key.";
 
     // The members' settings.
     SettingDiffers "setting_differs" Warning "What the cluster does depends on which node leads or serves a request.";

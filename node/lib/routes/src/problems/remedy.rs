@@ -6,6 +6,7 @@ mod stored;
 use conclave_wire::internal::shell_argument as quoted;
 use serde::{Deserialize, Serialize};
 
+use super::NodeRemedy;
 use super::backups;
 
 /// An operator's action. Paths are relative to the problem's namespace.
@@ -14,6 +15,8 @@ pub enum Remedy {
     // A node and its links.
     /// Unseals the node with this address.
     Unseal { address: String },
+    /// Repairs a node, or ends a state of the cluster.
+    Node(NodeRemedy),
     // The members' settings.
     /// Writes a setting, which is HCL, to the configuration that a node loads from these paths.
     Configure { node: String, paths: Vec<String>, setting: String },
@@ -112,6 +115,7 @@ impl Remedy {
                 "Enter the unseal shares, one for each run of the command.".into(),
                 Some(format!("conclave operator unseal -address={}", quoted(address))),
             ),
+            Self::Node(remedy) => remedy.text_and_command(),
             // The members' settings.
             Self::Configure { node, paths, setting } => members::configure(node, paths, setting),
             Self::CopySetting { node, from, name, reason } => {

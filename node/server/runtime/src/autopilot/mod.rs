@@ -277,6 +277,20 @@ impl Autopilot {
         self.health().is_working(name, now.saturating_sub(CHECK_INTERVAL + CHECK_TIME_MAX * 2))
     }
 
+    /// The names of the members that did not respond to the latest check.
+    pub(crate) fn silent_members(&self) -> Vec<String> {
+        let health = self.health();
+        let silent = health.servers.values().filter(|server| server.silent_since.is_some());
+        silent.map(|server| server.member.name.clone()).collect()
+    }
+
+    /// Whether there are enough voters to tolerate a failure, but too few are healthy.
+    pub(crate) fn has_lost_failure_tolerance(&self) -> bool {
+        let health = self.health();
+        let voters = health.servers.values().filter(|server| server.voter);
+        voters.count() >= 3 && health.failure_tolerance() == 0
+    }
+
     /// The health of each current member.
     pub(crate) fn member_gauges(&self) -> Vec<Sample> {
         let health = self.health();

@@ -13,7 +13,8 @@ use super::Forwarder;
 use crate::running::Running;
 
 impl Forwarder {
-    pub(super) async fn seal_alone(
+    /// Serves a request from this node's own state.
+    pub(super) async fn serve_alone(
         &self,
         running: &Running,
         core: &Arc<Core>,

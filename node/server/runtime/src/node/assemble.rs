@@ -121,8 +121,13 @@ impl Node {
                 auditor: auditor.clone(),
                 replica: replica.clone(),
                 base: base.clone(),
+                autopilot: autopilot.clone(),
+                certificates: certificates.clone(),
+                health: health.clone(),
+                migrator: migrator.clone(),
                 schedules: schedules.clone(),
                 settings: settings.clone(),
+                unsealer: unsealer.clone(),
             });
             Self {
                 proofs: Proofs::host(&base, &schedules, &ceremonies),
@@ -144,6 +149,7 @@ impl Node {
                 housekeeper,
                 scaler,
                 status,
+                problem_host: problems.clone(),
                 problems,
                 initializer,
                 joiner,

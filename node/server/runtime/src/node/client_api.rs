@@ -49,6 +49,9 @@ impl Service for Node {
         if self.is_sealed_rekey_update(&request) {
             return Box::pin(async move { Ok(self.fetch_rekey(request.request).await?.into()) });
         }
+        if self.forwarder.is_for_problems(&request) {
+            return Box::pin(self.forwarder.dispatch_problems(request, hangup));
+        }
         match &self.local_reads {
             Some(local) => {
                 Box::pin(self.forwarder.dispatch_with(local, request, hangup, consistency))

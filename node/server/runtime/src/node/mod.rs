@@ -34,7 +34,7 @@
 //! |---|---|---|
 //! | `promotion` | Forced promotion; the return of the nodes that missed it | Submitted shares; the last survey |
 //! | `housekeeping` | Automatic phase changes; lease expiry | When the store was last reopened |
-//! | `problems` | Runs this node's checks; collects the members' findings | When each problem was first seen |
+//! | `problems` | Runs this node's checks; collects the members' findings | When each problem was first seen; the leader's list |
 //! | `scaling` | Follows the size of Kubernetes StatefulSets | Whether this node has left |
 //! | `status` | `sys/seal-status`, `sys/health` | When this node became leader |
 //! | `init` | Creates a cluster, unless one has existed | Why it refuses to |
@@ -134,6 +134,8 @@ pub struct Node {
     scaler: Option<Arc<Scaler>>,
     status: Arc<StatusReporter>,
     problems: Arc<ProblemReporter>,
+    /// The same service, in the type that the core expects.
+    problem_host: Arc<dyn conclave_core::internal::problems::Host>,
     initializer: Arc<Initializer>,
     joiner: Arc<Joiner>,
     unsealer: Arc<Unsealer>,

@@ -108,6 +108,10 @@ impl Operator for Node {
         Box::pin(async { Some(self.history.flush_members().await) })
     }
 
+    fn problem_host(&self) -> Option<&dyn std::any::Any> {
+        Some(&self.problem_host)
+    }
+
     fn metrics(&self) -> String {
         self.scrape_metrics()
     }

@@ -89,6 +89,10 @@ impl PeerHandler for Node {
         Some(self.health.report())
     }
 
+    fn run_checks(&self, request: v1::ChecksRequest) -> Option<v1::ChecksReply> {
+        Some(self.problems.serve_peer(request))
+    }
+
     fn labels(&self) -> Labels {
         self.topology.own().clone()
     }

@@ -4,12 +4,17 @@ use std::sync::Arc;
 
 use conclave_routes::problems::Finding;
 
-use super::phase;
+use super::{causes, cluster, resources};
 use crate::auditor::Auditor;
+use crate::autopilot::Autopilot;
 use crate::backups::BackupScheduler;
 use crate::base::Base;
 use crate::member_settings::MemberSettings;
+use crate::certificates::Certificates;
+use crate::health::HealthCheck;
 use crate::replica::Replica;
+use crate::seal_migration::SealMigrator;
+use crate::unseal::Unsealer;
 
 /// The services that checks read. Add the one that a new check needs.
 pub(crate) struct Services {
@@ -18,16 +23,25 @@ pub(crate) struct Services {
     pub(crate) base: Arc<Base>,
     pub(crate) schedules: Arc<BackupScheduler>,
     pub(crate) settings: Arc<MemberSettings>,
+    pub(crate) autopilot: Arc<Autopilot>,
+    pub(crate) certificates: Arc<Certificates>,
+    pub(crate) health: Arc<HealthCheck>,
+    pub(crate) migrator: Arc<SealMigrator>,
+    pub(crate) unsealer: Arc<Unsealer>,
 }
 
 /// A check runs every few seconds and for each request of the list, in every phase, so it must not
 /// block. Its findings are sent to other members, also by a sealed node: **they must not name a
 /// tenant's object**. Those belong to the checks of the stored state, in `conclave-problems`.
-type Check = fn(&Services) -> Vec<Finding>;
+pub(super) type Check = fn(&Services) -> Vec<Finding>;
 
 pub(super) const CHECKS: &[Check] = &[
     // A node and its links.
-    phase::check,
+    causes::of_node,
+    resources::seal,
+    resources::clock,
+    resources::audit_devices,
+    resources::certificates,
     // The members' settings.
     |node| node.settings.findings(),
     // Certificates of the nodes.
@@ -38,3 +52,8 @@ pub(super) const CHECKS: &[Check] = &[
     super::space::disk,
     // Readiness of the installation.
 ];
+
+/// The checks that have the same result on every node. The list has those of the node that makes
+/// it, without a node's name.
+pub(super) const CLUSTER_CHECKS: &[Check] =
+    &[causes::of_cluster, cluster::members, cluster::pause, cluster::clock_hold];

@@ -51,6 +51,12 @@ impl Unsealer {
         self.auto().failure.clone()
     }
 
+    /// Whether this node is sealed, but should unseal itself without an operator.
+    pub(crate) fn expects_to_unseal(&self) -> bool {
+        (self.seals.is_automatic() || self.base.config.peer_unseal.allow)
+            && self.awaits_auto_unseal().is_some()
+    }
+
     async fn unseal_with_retained_key(&self) {
         let transition = self.base.lock_transition().await;
         let Some((running, _)) = self.awaits_auto_unseal() else { return };

@@ -8,6 +8,7 @@ use conclave_testkit::{program, wait_for, wait_until};
 use serde_json::{Value, json};
 
 use crate::cluster::deployment::Deployment;
+use crate::doctor::Doctor;
 
 const NODES: [u8; 3] = [1, 2, 3];
 const ROLE: &str = "auth/approle/role/ci";
@@ -53,8 +54,11 @@ fn a_start_with_wrong_clocks_erases_nothing_and_can_be_undone() {
     let preview = String::from_utf8([preview.stdout, preview.stderr].concat()).unwrap();
     assert!(preview.contains("operator clock set-back"), "{preview}");
 
-    let done = cli(&nodes, 1, &admin, "operator clock set-back");
+    let doctor = Doctor::new(&admin);
+    assert!(doctor.wait_for("clock_skew").detail.contains("behind the cluster time"));
+    let done = doctor.run_remedy(&doctor.wait_for("clock_hold"), "");
     assert!(done.contains("back by 365d"), "{done}");
+    ["clock_hold", "clock_skew"].into_iter().for_each(|id| doctor.wait_until_clear(id));
     let leader = wait_for("a leader", || NODES.into_iter().find(|node| leads(&nodes, *node)));
     nodes.kill(leader);
     let survivor = 1 + leader % 3;

@@ -9,6 +9,7 @@ mod alerts;
 mod backups;
 mod command;
 mod members;
+mod nodes;
 mod space;
 pub(crate) mod stored;
 

@@ -39,6 +39,8 @@ fn leadership_moves_to_the_node_that_has_the_file() {
         state["data"]["healthy"] == true && servers.all(|(_, it)| it["missing_plugins"] == 1)
     });
 
+    crate::doctor::Doctor::new(&fixture.api).wait_for("missing_plugins");
+
     fs::copy(test_plugin(), own.path().join(command)).unwrap();
     wait_for_missing(&fixture.cluster.nodes[chosen], 0);
     wait_until("the transfer", || fixture.cluster.leader() == chosen);

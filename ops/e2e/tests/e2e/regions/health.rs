@@ -144,7 +144,7 @@ fn is_truthful(node: &Node) -> bool {
 }
 
 /// Limits the data directory so that only most of the reserve, a tenth of the limit, is free.
-fn set_full(node: &Node, full: bool) {
+pub(crate) fn set_full(node: &Node, full: bool) {
     let data = node.directory().join("data");
     fs::write(data.join("ballast"), vec![1; 64 << 20]).unwrap();
     let usage = run(std::process::Command::new("du").args(["-s", "-B1"]).arg(data));
@@ -159,7 +159,7 @@ fn set_full(node: &Node, full: bool) {
 
 /// Discards audit records, until the socket's file is removed.
 #[expect(clippy::disallowed_methods, reason = "a test server, outside any simulation")]
-fn receive_audit(socket: &Path) {
+pub(crate) fn receive_audit(socket: &Path) {
     let (listener, socket) = (UnixListener::bind(socket).unwrap(), socket.to_owned());
     thread::spawn(move || {
         for mut stream in listener.incoming().flatten() {

@@ -2,7 +2,7 @@
 
 mod broken_links;
 mod external;
-mod health;
+pub(crate) mod health;
 mod history;
 mod keys;
 mod local_reads;

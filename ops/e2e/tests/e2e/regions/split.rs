@@ -30,6 +30,7 @@ fn an_old_half_that_forgot_the_survivor_is_reported_avoided_and_fenced() {
     assert!(run(&mut cluster.cli("west", &["status"])).contains("not yet fenced"));
     assert!(run(&mut region(&cluster, "west", &["status"])).contains("Not Yet Fenced"));
     assert!(west.metrics().contains("conclave_region_members_not_fenced 3"));
+    crate::doctor::Doctor::new(&west).wait_for("not_fenced");
     for name in ["gone-1", "east-2"] {
         run(&mut region(&cluster, "west", &["forget", name]));
     }
@@ -123,6 +124,7 @@ fn rivals_raise_an_alarm_until_one_yields() {
     }
     let state = cluster.wait_for_state(winner, |state| state["not_fenced"] == json!([loser]));
     assert_eq!(state["rivals"], json!([[loser]]));
+    crate::doctor::Doctor::new(&cluster.api(winner)).wait_for("rival_cluster");
     assert!(!cluster.nodes[0].directory().join("data/set-aside-1").exists());
     let read = cluster.cli(winner, &["kv", "get", "secret/kept"]).output().unwrap();
     assert!(String::from_utf8_lossy(&read.stderr).contains("split into rivals"), "{read:?}");

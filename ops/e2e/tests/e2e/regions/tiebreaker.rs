@@ -87,6 +87,7 @@ fn a_tiebreaker_gets_no_key_and_blocks_no_ceremony() {
 
     let is_exposed = |health: &Value| health["causes"].to_string().contains("tiebreaker_exposed");
     east.retrying(&[474, 503]).wait_for("sys/health?standbyok=true", is_exposed);
+    crate::doctor::Doctor::new(&east).wait_for("tiebreaker_exposed");
 
     let demoted = json!({"seal": null, "storage": {"raft": {"tiebreaker": false}}});
     for (patch, refusal) in [

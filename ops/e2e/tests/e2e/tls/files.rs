@@ -13,7 +13,7 @@ use super::{assert_reports, cli, initialize, start, status, tls_node};
 
 /// Writes a self-signed certificate with `hours` left, and points the link `live` at it, as certbot
 /// does.
-fn install(directory: &Path, host: &str, hours: i64) {
+pub(crate) fn install(directory: &Path, host: &str, hours: i64) {
     let now_s = std::time::UNIX_EPOCH.elapsed().unwrap().as_secs();
     let mut params = CertificateParams::new([host.to_owned()]).unwrap();
     params.not_before = rcgen::date_time_ymd(1970, 1, 1) + Duration::from_secs(now_s - 7200);

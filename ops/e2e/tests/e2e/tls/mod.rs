@@ -2,7 +2,7 @@
 
 mod auto;
 mod clients;
-mod files;
+pub(crate) mod files;
 mod replacement;
 
 use std::path::Path;

@@ -57,8 +57,11 @@ impl Findings {
                 return true;
             }
             if has_notice {
-                let detail =
-                    if kind == Kind::Revocation { REVOCATIONS_ENDED } else { "it no longer fails" };
+                let detail = match kind {
+                    Kind::Revocation => REVOCATIONS_ENDED,
+                    Kind::Problem => "it is no longer listed, or has been dismissed",
+                    _ => "it no longer fails",
+                };
                 draft.push(kind.notice("ended", &it.name, detail));
             }
             false

@@ -12,6 +12,7 @@ pub(crate) enum Kind {
     Revocation,
     Backup,
     Sync,
+    Problem,
     Approval,
     Expiry,
     Secret,
@@ -25,7 +26,7 @@ pub(super) struct Draft {
 }
 
 impl Kind {
-    pub(crate) const ALL: [Self; 7] = [
+    pub(crate) const ALL: [Self; 8] = [
         Self::Secret,
         Self::Approval,
         Self::Expiry,
@@ -33,6 +34,7 @@ impl Kind {
         Self::Revocation,
         Self::Backup,
         Self::Sync,
+        Self::Problem,
     ];
 
     /// Returns its name in the API and in stored records.
@@ -45,6 +47,7 @@ impl Kind {
             Self::Revocation => "revocation",
             Self::Backup => "backup",
             Self::Sync => "sync",
+            Self::Problem => "problem",
         }
     }
 
@@ -53,7 +56,10 @@ impl Kind {
     }
 
     pub(super) fn is_failure(self) -> bool {
-        matches!(self, Self::Rotation | Self::Revocation | Self::Backup | Self::Sync)
+        matches!(
+            self,
+            Self::Rotation | Self::Revocation | Self::Backup | Self::Sync | Self::Problem
+        )
     }
 
     pub(super) fn notice(self, state: &str, name: &str, detail: &str) -> Notice {

@@ -10,6 +10,7 @@ use conclave_barrier::NamespaceId;
 use conclave_kernel::control_group::{self, HeldRequest};
 use conclave_kernel::leases::Origin;
 use conclave_kernel::{Error, Kernel};
+use conclave_routes::problems::Problem;
 use conclave_sync_state::DestinationId;
 use conclave_sync_state::notifications::Channel;
 use futures::channel::oneshot;
@@ -38,6 +39,8 @@ pub(super) struct Survey {
 pub(crate) struct Shared {
     /// The destinations that have failed or held items, with their numbers.
     troubled_syncs: Mutex<TroubledSyncs>,
+    /// The list of problems; `None` until this leader has one.
+    problems: Mutex<Option<BTreeMap<NamespaceId, Vec<Problem>>>>,
     jobs: AsyncMutex<FailingJobs>,
     /// Admits one search for expiries at a time.
     expiry_slot: AsyncMutex<()>,
@@ -54,6 +57,10 @@ struct FailingJobs {
 }
 
 impl Shared {
+    pub(crate) fn set_problems(&self, problems: BTreeMap<NamespaceId, Vec<Problem>>) {
+        *self.problems.lock().unwrap_or_else(PoisonError::into_inner) = Some(problems);
+    }
+
     pub(crate) fn set_troubled_syncs(&self, troubled: TroubledSyncs) {
         *self.troubled_syncs.lock().unwrap_or_else(PoisonError::into_inner) = troubled;
     }
@@ -85,6 +92,10 @@ impl Survey {
                 Kind::Revocation => self.revocations(kernel, now_ms).await,
                 Kind::Backup => backups(kernel),
                 Kind::Sync => Ok(self.syncs(kernel, age)),
+                Kind::Problem => match self.problems(kernel, age) {
+                    Some(found) => Ok(found),
+                    None => continue,
+                },
             };
             let interval = match kind {
                 Kind::Approval if outcome.is_ok() => super::POLL,
@@ -188,6 +199,22 @@ impl Survey {
             conclave_ports::yield_once().await;
         }
         Ok(found)
+    }
+
+    /// A notice has a problem's effect, because its detail may quote an external system.
+    fn problems(&self, kernel: &Kernel, age: Duration) -> Option<Found> {
+        let mut found = Found::default();
+        found.is_partial = age < LANE_START_MAX;
+        let all = self.shared.problems.lock().unwrap_or_else(PoisonError::into_inner);
+        let own = all.as_ref()?.get(&self.namespace).into_iter().flatten();
+        for Problem { id, node, subject, effect, .. } in own {
+            let identity = [id, node, subject].map(String::as_str);
+            let name = Vec::from_iter(identity.into_iter().filter(|it| !it.is_empty())).join(" ");
+            let detail = format!("{effect} See `conclave doctor`.");
+            let notice = Kind::Problem.notice("failing", &name, &detail);
+            found.add(kernel, &identity.map(str::as_bytes), notice);
+        }
+        Some(found)
     }
 
     fn syncs(&self, kernel: &Kernel, age: Duration) -> Found {

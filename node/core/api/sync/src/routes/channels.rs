@@ -162,6 +162,10 @@ fn check_visible(cx: &Context<'_>, kind: Kind) -> Result<(), Error> {
         }
         Kind::Backup => ("sys/storage/raft/snapshot-auto/status/", Capability::Read, false, "read"),
         Kind::Sync => ("sys/sync/status", Capability::Read, false, "read"),
+        Kind::Problem => {
+            cx.kernel.require_feature_level(PROBLEM_FEATURE_LEVEL, "the event problem")?;
+            (conclave_routes::problems::LIST.pattern, Capability::Read, false, "read")
+        }
     };
     require!(
         kind != Kind::Backup || cx.tx.namespace() == NamespaceId::ROOT,
@@ -262,6 +266,8 @@ fn denied(kind: Kind, rights: &str) -> Error {
     Error::new(ErrorCode::PermissionDenied, message)
 }
 
+/// A leader of an earlier level would send no such event.
+const PROBLEM_FEATURE_LEVEL: u32 = 7;
 const CHANNELS_MAX: usize = 32;
 const PATHS_MAX: usize = 100;
 const SETTINGS_BYTES_MAX: usize = 64 << 10;

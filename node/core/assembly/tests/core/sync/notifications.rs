@@ -13,11 +13,11 @@ use super::{Fault, Site};
 
 const OPS: &str = "sys/notifications/channels/ops";
 
-struct Inbox(Arc<Mutex<Webhook>>);
+pub(super) struct Inbox(Arc<Mutex<Webhook>>);
 
 impl Inbox {
     /// Creates the channel at `path`, whose receiver is at `https://HOST.test`.
-    fn open(site: &Site, path: &str, host: &str, settings: &Value) -> Self {
+    pub(super) fn open(site: &Site, path: &str, host: &str, settings: &Value) -> Self {
         let mut fake = Webhook::default();
         fake.accepts_unsigned = settings["format"] == "slack";
         site.write(path, &body(host, settings)).unwrap();
@@ -38,13 +38,13 @@ impl Inbox {
     }
 
     /// Those events, each as `KIND STATE NAME`.
-    fn lines(&self) -> Vec<String> {
+    pub(super) fn lines(&self) -> Vec<String> {
         let line = |it: &Value| ["kind", "state", "name"].map(|key| text(&it[key])).join(" ");
         self.events().iter().map(line).collect()
     }
 }
 
-fn body(host: &str, settings: &Value) -> Value {
+pub(super) fn body(host: &str, settings: &Value) -> Value {
     let mut body = settings.clone();
     body["url"] = format!("https://{host}.test/hook").into();
     if settings["format"] != "slack" {

@@ -31,9 +31,10 @@ type Receiver<'a> = dyn Fn(Scanned, Found) + Sync + 'a;
 pub async fn refresh_hygiene(
     gauges: &mut HygieneGauges,
     kernel: &Kernel,
+    now_ms: u64,
     receive: &Receiver<'_>,
 ) -> Result<(), Error> {
-    gauges.scan(kernel, receive).await
+    gauges.scan(kernel, now_ms, receive).await
 }
 
 impl HygieneGauges {
@@ -43,11 +44,12 @@ impl HygieneGauges {
     /// # Errors
     /// The tokens or the list of namespaces cannot be read.
     pub async fn refresh(&mut self, kernel: &Kernel) -> Result<(), Error> {
-        self.scan(kernel, &|_, _| {}).await
+        let (_, now_ms) = transaction::begin(&kernel.barrier).await?;
+        self.scan(kernel, now_ms, &|_, _| {}).await
     }
 
-    async fn scan(&mut self, kernel: &Kernel, receive: &Receiver<'_>) -> Result<(), Error> {
-        let (mut tx, now_ms) = transaction::begin(&kernel.barrier).await?;
+    async fn scan(&mut self, kernel: &Kernel, now_ms: u64, receive: &Receiver<'_>) -> Result<(), Error> {
+        let mut tx = kernel.transaction();
         let mut namespaces = vec![NamespaceId::ROOT];
         for namespace in kernel.namespaces.at(&mut tx)?.all() {
             namespaces.push(namespace.id()?);

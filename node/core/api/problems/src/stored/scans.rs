@@ -115,7 +115,7 @@ pub async fn refresh_scans(kernel: &Kernel, gauges: &mut HygieneGauges) -> Resul
         };
         scans.store(kernel, key, epoch, Outcome { findings, gaps: Vec::new() });
     };
-    Box::pin(refresh_hygiene(gauges, kernel, &receive)).await
+    Box::pin(refresh_hygiene(gauges, kernel, now_ms, &receive)).await
 }
 
 /// Drops all results, because this node no longer leads.

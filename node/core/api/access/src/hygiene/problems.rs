@@ -5,10 +5,12 @@
 
 use std::collections::BTreeMap;
 
-use conclave_barrier::NamespaceId;
+use conclave_barrier::{NamespaceId, Owner, Path};
 use conclave_budget::Charge;
+use conclave_kernel::mounts::MountRecord;
 use conclave_kernel::tokens::TokenRecord;
-use conclave_kernel::{Error, Kernel};
+use conclave_kernel::transaction::READ_BATCH;
+use conclave_kernel::{Error, Kernel, errors};
 use conclave_mount::fields::{Integer, StringList};
 use conclave_routes::problems::{Finding, Kind, Remedy};
 
@@ -53,7 +55,12 @@ pub async fn old_secrets(
     let mut report = report_of(kernel, &[OLD_SECRET], now_ms)?;
     let reader = &mut reader_in(kernel, namespace, now_ms)?;
     let table = kernel.mounts.at(&mut reader.tx)?;
-    if table.mounts().any(|mount| kernel.engines.facts(mount).stores_secrets) {
+    let mounts = table.mounts().filter(|mount| kernel.engines.facts(mount).stores_secrets);
+    let mounts = Vec::from_iter(mounts.filter(|mount| !mount.is_built_in()));
+    for mount in &mounts {
+        walk(reader, mount).await?;
+    }
+    if !mounts.is_empty() {
         Box::pin(report.check_namespace(reader, Default::default())).await?;
     }
     Ok(report.problems.take_old_secrets(namespace))
@@ -131,6 +138,27 @@ impl Collected {
         };
         std::mem::take(&mut self.old_secrets).into_iter().map(finding).collect()
     }
+}
+
+/// Reads the names of a mount's rows in short steps. An engine sorts a whole folder in one step, which
+/// takes seconds if that is huge. The caller's time is then up during this walk.
+async fn walk(reader: &mut Reader<'_>, mount: &MountRecord) -> Result<(), Error> {
+    let mut open = vec![Vec::new()];
+    while let Some(segments) = open.pop() {
+        let directory = Path { owner: Owner::Namespace, mount: mount.id(), segments, flat: false };
+        let mut cursor = None;
+        loop {
+            reader.step().await?;
+            let page = reader.tx.scan_page(&directory, cursor.as_ref(), READ_BATCH);
+            let (names, next) = page.map_err(errors::from_barrier)?;
+            for name in names.iter().filter_map(|name| name.strip_suffix('/')) {
+                open.push([&directory.segments[..], &[name.to_owned()]].concat());
+            }
+            let Some(next) = next else { break };
+            cursor = Some(next);
+        }
+    }
+    Ok(())
 }
 
 fn report_of(kernel: &Kernel, kinds: &[&str], now_ms: u64) -> Result<Report, Error> {

@@ -127,6 +127,8 @@ kinds! {
     SafeguardsOff "safeguards_off" Setup "Mistakes that the safer defaults prevent go unnoticed.";
     TooFewAdministrators "too_few_administrators" Setup
         "If one person is away or loses their login, nobody can administer the cluster.";
+    CertificateNotRenewed "certificate_not_renewed" Setup
+        "Clients will reject the node unless someone remembers to replace its certificate.";
     RootToken "root_token" Setup "Whoever obtains the token can do everything, with no time limit.";
 }
 

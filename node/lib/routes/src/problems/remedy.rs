@@ -83,6 +83,8 @@ pub enum Remedy {
     EnableSafeguards,
     /// Invites another administrator.
     InviteAdministrator,
+    /// Lets a program renew a node's API certificate.
+    AutomateRenewal,
 }
 
 /// A remedy as the list shows it.
@@ -176,6 +178,7 @@ impl Remedy {
             Self::EnableAudit => stored::enable_audit(),
             Self::EnableSafeguards => stored::enable_safeguards(),
             Self::InviteAdministrator => stored::invite_administrator(),
+            Self::AutomateRenewal => stored::automate_renewal(),
         }
     }
 }

@@ -9,9 +9,9 @@ use crate::auditor::Auditor;
 use crate::autopilot::Autopilot;
 use crate::backups::BackupScheduler;
 use crate::base::Base;
-use crate::member_settings::MemberSettings;
 use crate::certificates::Certificates;
 use crate::health::HealthCheck;
+use crate::member_settings::MemberSettings;
 use crate::replica::Replica;
 use crate::seal_migration::SealMigrator;
 use crate::unseal::Unsealer;
@@ -51,6 +51,7 @@ pub(super) const CHECKS: &[Check] = &[
     super::space::audit_logs,
     super::space::disk,
     // Readiness of the installation.
+    super::renewal::check,
 ];
 
 /// The checks that have the same result on every node. The list has those of the node that makes

@@ -7,6 +7,7 @@
 mod causes;
 mod checks;
 mod cluster;
+mod renewal;
 mod resources;
 mod space;
 mod tracker;

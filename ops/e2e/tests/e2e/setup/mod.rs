@@ -8,5 +8,6 @@ mod interrupted;
 mod joining;
 mod machine;
 mod production;
+mod readiness;
 mod recovery;
 mod shared_settings;

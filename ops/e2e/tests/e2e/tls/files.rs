@@ -10,6 +10,7 @@ use rcgen::{CertificateParams, KeyPair};
 use serde_json::json;
 
 use super::{assert_reports, cli, initialize, start, status, tls_node};
+use crate::doctor::{Case, check};
 
 /// Writes a self-signed certificate with `hours` left, and points the link `live` at it, as certbot
 /// does.
@@ -66,6 +67,29 @@ fn expiry_is_reported_until_the_files_are_replaced() {
     node.wait_for_log("third.example.com");
     assert_eq!(status(&node)["expire_time"], before["expire_time"]);
     assert!(status(&node)["warnings"][0].as_str().unwrap().contains("still served"));
+}
+
+#[test]
+fn doctor_lists_a_long_lived_certificate_as_not_renewed() {
+    let directory = tempfile::tempdir().unwrap();
+    let keys = json!({"tls_cert_file": "live/crt", "tls_key_file": "live/key"});
+    let mut node = tls_node(directory.path(), "a", keys, "trusted");
+    for days in [90, 365] {
+        install(node.directory(), "127.0.0.1", days * 24);
+    }
+    let read = |hours: &str| fs::read(node.directory().join(hours).join("crt")).unwrap();
+    fs::write(node.directory().join("trusted"), [read("2160"), read("8760")].concat()).unwrap();
+    start(&mut node);
+    initialize(&mut node);
+    let case = Case::<conclave_e2e::Node> {
+        id: "certificate_not_renewed",
+        cause: |_| {},
+        repair: |node, _| {
+            symlink("2160", node.directory().join("next")).unwrap();
+            fs::rename(node.directory().join("next"), node.directory().join("live")).unwrap();
+        },
+    };
+    check(&mut node, &[case]);
 }
 
 /// The CA certificate is public, so offering it proves nothing.

@@ -48,7 +48,12 @@ impl HygieneGauges {
         self.scan(kernel, now_ms, &|_, _| {}).await
     }
 
-    async fn scan(&mut self, kernel: &Kernel, now_ms: u64, receive: &Receiver<'_>) -> Result<(), Error> {
+    async fn scan(
+        &mut self,
+        kernel: &Kernel,
+        now_ms: u64,
+        receive: &Receiver<'_>,
+    ) -> Result<(), Error> {
         let mut tx = kernel.transaction();
         let mut namespaces = vec![NamespaceId::ROOT];
         for namespace in kernel.namespaces.at(&mut tx)?.all() {

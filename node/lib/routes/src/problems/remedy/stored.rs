@@ -98,3 +98,9 @@ pub(super) fn invite_administrator() -> Steps {
                 they have accepted.";
     (text.into(), Some("conclave people invite deputy --role admin".into()))
 }
+
+pub(super) fn automate_renewal() -> Steps {
+    let text = "Set `tls_auto = true` on the listener. Or let an ACME client or cert-manager keep \
+                its files current, with certificates that last at most 100 days.";
+    (text.into(), None)
+}

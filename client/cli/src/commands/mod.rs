@@ -242,7 +242,7 @@ pub(crate) enum Command {
     /// List the cluster's problems with their remedies, worst first
     #[command(after_help = "Examples:
   conclave doctor
-  conclave doctor dismiss root_token -ttl=7d -reason=\"until single sign-on works\"
+  conclave doctor dismiss cluster_paused -ttl=2h -reason=\"database maintenance\"
 
 Exit codes:
   0  No problem

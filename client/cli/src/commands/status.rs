@@ -50,7 +50,9 @@ impl Status {
             )),
             other => Failure::local(Failure::from(other).to_string()),
         })?;
-        let health = read(context, HEALTH, &[("tiebreakercode", "200")]).await;
+        // The counts are those of the root namespace, and Vault's table has no such row.
+        let counts = (context.style == Style::Conclave && context.namespace().is_empty()).to_string();
+        let health = read(context, HEALTH, &[("tiebreakercode", "200"), ("problems", counts.as_str())]).await;
         let mut details =
             Box::pin(complete(context, &mut status, health.unwrap_or_default())).await;
         let mut code = exit_code(&status);
@@ -206,6 +208,7 @@ fn rows(status: &NodeStatus, paused: Option<&Paused>, details: &Details) -> Vec<
             status.reason.clone(),
         ));
     }
+    rows.extend(health.problems.map(|counts| ("Problems", super::doctor::status_row(counts))));
     rows.into_iter().map(|(key, value)| vec![key.to_owned(), value]).collect()
 }
 

@@ -4,6 +4,7 @@
 //! where it was found, since when, and whether it is dismissed.
 
 mod backups;
+mod cause;
 mod finding;
 mod kind;
 mod node_remedy;
@@ -16,6 +17,7 @@ use crate::Method::{Get, Post};
 use crate::Route;
 use crate::fields::DurationMs;
 
+pub use cause::{Scope, meaning};
 pub use finding::Finding;
 pub use kind::{Kind, Severity};
 pub use node_remedy::NodeRemedy;
@@ -41,6 +43,34 @@ pub struct Problems {
     pub unchecked: Vec<Unchecked>,
     /// Whether the cluster is ready for real secrets. Only the root namespace gets it.
     pub ready_for_secrets: Option<bool>,
+}
+
+/// The size of the list, which a node reports without a token.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Counts {
+    pub critical: u32,
+    pub warning: u32,
+    /// Includes any severity of a newer node.
+    pub setup: u32,
+    /// The checks that could not run.
+    pub unchecked: u32,
+}
+
+impl Problems {
+    /// Counts the problems that are not dismissed.
+    pub fn counts(&self) -> Counts {
+        let unchecked = self.unchecked.len().try_into().unwrap_or(u32::MAX);
+        let mut counts = Counts { unchecked, ..Counts::default() };
+        for problem in &self.problems {
+            *match problem.severity {
+                Severity::Critical => &mut counts.critical,
+                Severity::Warning => &mut counts.warning,
+                Severity::Setup | Severity::Unknown => &mut counts.setup,
+            } += 1;
+        }
+        counts
+    }
 }
 
 /// One entry of the list.

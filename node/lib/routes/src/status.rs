@@ -63,6 +63,9 @@ pub struct Health {
     /// An upper bound of the age of the node's state, if it knows one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub state_age_ms: Option<u64>,
+    /// The latest size of the list of problems. Only a request with `problems=true` gets it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub problems: Option<crate::problems::Counts>,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub reason: String,
     #[serde(flatten)]

@@ -384,6 +384,12 @@ pub trait Service: Send + Sync + 'static {
         conclave_routes::status::Clock::default()
     }
 
+    /// The size of the list of problems, as this node last knew it. Must not block.
+    #[doc(hidden)]
+    fn problem_counts(&self) -> Option<conclave_routes::problems::Counts> {
+        None
+    }
+
     /// Streams the node's new log lines to an authorized caller.
     fn monitor(
         &self,

@@ -15,7 +15,7 @@ pub(crate) fn document(path: &str, dispatcher: &Dispatcher) -> Option<Result<Byt
     match path {
         "sys/health" => {
             let (status, readiness) = dispatcher.health();
-            Some(health_json(&status, &readiness, dispatcher))
+            Some(health_json(&status, &readiness, false, dispatcher))
         }
         "sys/seal-status" => Some(seal_status_json(&dispatcher.status(), dispatcher)),
         "sys/leader" => Some(leader_json(&dispatcher.status(), dispatcher)),
@@ -36,8 +36,10 @@ pub(crate) fn ca_pem(dispatcher: &Dispatcher) -> Result<String, ApiError> {
 pub(crate) fn health_json(
     status: &NodeStatus,
     readiness: &Readiness,
+    wants_problems: bool,
     dispatcher: &Dispatcher,
 ) -> Result<Bytes, ApiError> {
+    let shows_problems = wants_problems && !dispatcher.restrictions.redact_addresses;
     to_json(&Health {
         initialized: status.initialized,
         sealed: status.sealed,
@@ -57,6 +59,7 @@ pub(crate) fn health_json(
         causes: Some(readiness.causes.clone()),
         feature_level: dispatcher.service.cluster_feature_level(),
         state_age_ms: readiness.state_age_ms,
+        problems: shows_problems.then(|| dispatcher.service.problem_counts()).flatten(),
         reason: status.reason.clone(),
         pause: pause_fields(dispatcher.service.pause()),
         clock: dispatcher.service.clock(),

@@ -4,14 +4,18 @@ mod dismiss;
 mod probe;
 mod text;
 
+use std::time::Duration;
+
 use clap::{Args, Subcommand};
 use conclave_routes::problems::{LIST, Problems, Severity};
 use conclave_sdk::ErrorCode;
 use serde_json::{Value, json};
 
+use super::monitor::sleep;
 use crate::api::Typed;
 use crate::{Context, Failure, Output, exit};
 use probe::Probe;
+pub(super) use text::status_row;
 
 #[derive(Debug, Args)]
 pub(crate) struct Doctor {
@@ -65,11 +69,14 @@ async fn collect(context: &Context) -> Result<(Problems, Value), Failure> {
     let reason = match probe::obstacle(&probes) {
         Some(obstacle) => obstacle,
         None => {
-            // Without a quorum, every retry would run into its timeout.
-            if !probes.iter().any(Probe::is_ready) {
-                context.give_up_early();
-            }
-            match context.api().await?.send("", &LIST.call(&[], &())).await {
+            let (api, call) = (context.api().await?, LIST.call(&[], &()));
+            let response = tokio::select! {
+                response = api.send("", &call) => response,
+                () = sleep(UNREADY_WAIT_MAX), if !probes.iter().any(Probe::is_ready) => {
+                    Err(Failure::Server("no node is ready, and none has sent the list".into()))
+                }
+            };
+            match response {
                 Ok(Typed { data, response }) => return Ok((data, response.data)),
                 Err(failure) if failure.exit_code() != exit::SERVER_ERROR => return Err(failure),
                 Err(failure) => explain(&failure),
@@ -107,6 +114,8 @@ fn exit_code(list: &Problems) -> exit::Code {
     }
 }
 
+/// A node without a quorum responds after two election timeouts. Retries would only repeat that.
+const UNREADY_WAIT_MAX: Duration = Duration::from_secs(15);
 const EXIT_WARNING: exit::Code = 3;
 const EXIT_CRITICAL: exit::Code = 4;
 
@@ -147,6 +156,18 @@ mod tests {
         let healthy = Problems { ready_for_secrets: Some(true), ..Problems::default() };
         let expected = "No problems found.\nThe cluster is ready for real secrets.\n";
         assert_eq!(text::render(&healthy, false), expected);
+    }
+
+    #[test]
+    fn the_status_never_claims_more_than_was_checked() {
+        let mut list = list();
+        let row = |list: &Problems| status_row(list.counts()).replace("; run `conclave doctor`", "!");
+        list.problems.pop();
+        assert_eq!(row(&list), "2 or more (1 critical, 1 warning)!");
+        let unchecked = std::mem::take(&mut list.unchecked);
+        assert_eq!(row(&list), "2 (1 critical, 1 warning)!");
+        assert_eq!(row(&Problems { unchecked, ..Problems::default() }), "unknown!");
+        assert_eq!(row(&Problems::default()), "0");
     }
 
     #[test]

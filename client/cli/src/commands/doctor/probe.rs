@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use conclave_routes::problems::{Finding, Kind, Problem, Problems, Remedy, Unchecked};
+use conclave_routes::problems::{Kind, Problem, Problems, Remedy, Scope, Unchecked, meaning};
 use conclave_routes::status::{HEALTH, Health};
 use conclave_sdk::{Client, Operation};
 
@@ -14,6 +14,8 @@ use crate::{Failure, Response};
 /// The response of one configured node to `sys/health`.
 pub(super) struct Probe {
     address: String,
+    /// The node's name, or else its address.
+    node: String,
     health: Result<Health, Failure>,
 }
 
@@ -29,17 +31,42 @@ impl Probe {
             health = read => health,
             () = sleep(WAIT_MAX) => Err(Failure::Server("it did not respond in time".into())),
         };
-        Self { address, health }
+        let mut node = address.clone();
+        if health.as_ref().is_ok_and(|it| it.causes.as_ref().is_some_and(|all| !all.is_empty())) {
+            let operator = client.operator();
+            tokio::select! {
+                Ok(status) = operator.status(None) => node = status.node_name,
+                () = sleep(WAIT_MAX) => {}
+            }
+        }
+        Self { node: if node.is_empty() { address.clone() } else { node }, address, health }
     }
 
     pub(super) fn is_ready(&self) -> bool {
         self.health.as_ref().is_ok_and(|health| health.ready == Some(true))
     }
 
-    fn findings(&self, health: &Health) -> Vec<Finding> {
-        let remedy = Remedy::Unseal { address: self.address.clone() };
-        let sealed = Finding::new(Kind::NodeSealed, "", "the node is sealed", remedy);
-        Vec::from_iter((health.sealed && health.initialized).then_some(sealed))
+    /// The problem that one of the node's causes stands for. `reason` describes all of them at once.
+    fn problem(&self, health: &Health, cause: &str) -> Option<Problem> {
+        let (scope, kind, remedy) = meaning(cause)?;
+        // The reason mentions the seal only if an automatic one fails.
+        let seal_fails = !health.reason.is_empty() && health.causes.iter().flatten().count() == 1;
+        let remedy = match kind {
+            Kind::NodeSealed if !seal_fails => Remedy::Unseal { address: self.address.clone() },
+            _ => Remedy::Node(remedy),
+        };
+        Some(Problem {
+            id: kind.id().into(),
+            severity: kind.severity(),
+            node: if scope == Scope::Node { self.node.clone() } else { String::new() },
+            detail: match health.reason.as_str() {
+                "" => format!("this node is {cause}"),
+                reason => reason.into(),
+            },
+            effect: kind.effect().into(),
+            remedy: remedy.advice(""),
+            ..Problem::default()
+        })
     }
 }
 
@@ -52,7 +79,9 @@ pub(super) fn obstacle(probes: &[Probe]) -> Option<String> {
              problems",
         ),
         health if !health.initialized => Some("the node is not initialized"),
-        health if health.sealed => Some("the node is sealed, so it cannot check a token"),
+        health if health.sealed => {
+            Some("the node is sealed, so it cannot check a token; try another with -address")
+        }
         _ => None,
     };
     let all: Vec<_> = probes.iter().map(obstacle).collect::<Option<_>>()?;
@@ -63,29 +92,22 @@ pub(super) fn obstacle(probes: &[Probe]) -> Option<String> {
 pub(super) fn problems(probes: &[Probe], reason: String) -> Problems {
     let mut list = Problems::default();
     for probe in probes {
-        let node = probe.address.clone();
         match &probe.health {
             Ok(health) => {
-                list.problems.extend(probe.findings(health).into_iter().map(|finding| Problem {
-                    id: finding.kind.id().into(),
-                    severity: finding.kind.severity(),
-                    node: node.clone(),
-                    subject: finding.subject,
-                    detail: finding.detail,
-                    effect: finding.kind.effect().into(),
-                    remedy: finding.remedy.advice(""),
-                    ..Problem::default()
-                }));
+                let causes = health.causes.iter().flatten();
+                list.problems.extend(causes.filter_map(|cause| probe.problem(health, cause)));
             }
             Err(failure) => list.unchecked.push(Unchecked {
                 check: "the node's health".into(),
-                node,
+                node: probe.node.clone(),
                 reason: failure.to_string(),
                 ..Unchecked::default()
             }),
         }
     }
-    list.problems.sort_by_key(|problem| problem.severity);
+    let key = |problem: &Problem| (problem.severity, problem.id.clone(), problem.node.clone());
+    list.problems.sort_by_key(key);
+    list.problems.dedup_by_key(|problem| key(problem));
     let check = "other nodes, backups, keys and stored objects".into();
     list.unchecked.push(Unchecked { check, reason, ..Unchecked::default() });
     list

@@ -1,6 +1,6 @@
 //! Renders the list of problems for people.
 
-use conclave_routes::problems::{Dismissal, Problem, Problems, Severity, Unchecked};
+use conclave_routes::problems::{Counts, Dismissal, Problem, Problems, Severity, Unchecked};
 
 use crate::output::printable;
 use crate::width;
@@ -23,8 +23,23 @@ pub(super) fn render(list: &Problems, with_dismissed: bool) -> String {
         }
 }
 
+/// The value in the last row of `conclave status`.
+pub(crate) fn status_row(counts: Counts) -> String {
+    let Counts { critical, warning, setup, unchecked } = counts;
+    let parts = [(critical, "critical"), (warning, "warning"), (setup, "setup")];
+    let all: u64 = parts.iter().map(|(number, _)| u64::from(*number)).sum();
+    let parts = parts.iter().filter(|(number, _)| *number > 0);
+    let parts = Vec::from_iter(parts.map(|(number, name)| format!("{number} {name}"))).join(", ");
+    match (all, unchecked) {
+        (0, 0) => "0".into(),
+        (0, _) => "unknown; run `conclave doctor`".into(),
+        (_, 0) => format!("{all} ({parts}); run `conclave doctor`"),
+        _ => format!("{all} or more ({parts}); run `conclave doctor`"),
+    }
+}
+
 /// Counts the problems by severity, and the checks that could not run.
-pub(super) fn summary(list: &Problems) -> String {
+fn summary(list: &Problems) -> String {
     let severities = [Severity::Critical, Severity::Warning, Severity::Setup, Severity::Unknown];
     let parts = severities.into_iter().filter_map(|severity| {
         let number = list.problems.iter().filter(|it| it.severity == severity).count();

@@ -21,6 +21,9 @@ macro_rules! remedies {
 remedies! {
     Rejoin
         "Stop the node, run `conclaved rejoin` on its machine, and start it.";
+    JoinOrInitialize
+        "If the node should join a cluster, read its log for the cause. Run `conclave operator \
+         init` only to create a new, empty cluster.";
     ReadLog
         "If the node does not make progress, read its log for the cause.";
     RestoreQuorum

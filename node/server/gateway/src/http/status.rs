@@ -24,7 +24,8 @@ impl HttpApi {
         let is_up = readiness.ready || (readiness.lacks_only_audit && service.emulates_vault());
         let query = head::query(request.uri())?;
         let code = health_code(&status, &readiness, is_up, breaks_ties, &query)?;
-        let body = health_json(&status, &readiness, &self.dispatcher)?;
+        let wants_problems = query.get("problems").is_some_and(|it| parse_bool(it) == Some(true));
+        let body = health_json(&status, &readiness, wants_problems, &self.dispatcher)?;
         let bodiless = code == StatusCode::NO_CONTENT || code == StatusCode::NOT_MODIFIED;
         Ok(json_response(code, if bodiless { Bytes::new() } else { body }))
     }

@@ -232,6 +232,10 @@ impl Service for Node {
         self.base.clock_status()
     }
 
+    fn problem_counts(&self) -> Option<conclave_routes::problems::Counts> {
+        self.problems.counts()
+    }
+
     fn monitor(&self, request: Request) -> BoxFuture<'_, Result<BoxStream<'static, Bytes>, Error>> {
         Box::pin(self.monitor_log(request))
     }

@@ -21,7 +21,7 @@ use conclave_core::internal::tend_problems;
 use conclave_peer::internal::{ChecksError, run_checks};
 use conclave_proto::v1;
 use conclave_raft::Target;
-use conclave_routes::problems::{Kind, Problem, Problems, Severity};
+use conclave_routes::problems::{Counts, Kind, Problem, Problems, Severity};
 use futures::future::{BoxFuture, join_all};
 
 use crate::base::pause;
@@ -46,6 +46,10 @@ struct State {
     whole: Option<Problems>,
     /// This node's dismissed problems, as the leader last sent them, and until when that applies.
     dismissed: (Vec<v1::DismissedProblem>, Duration),
+    /// The size of the whole list as the leader last sent it, and until when that applies.
+    leader_counts: (v1::ProblemCounts, Duration),
+    /// The size of the list as far as this node knows it; `None` until the checks have run.
+    counts: Option<Counts>,
 }
 
 impl ProblemReporter {
@@ -75,20 +79,27 @@ impl ProblemReporter {
             *self.first_seen.lock() = notes.first_seen_ms;
             let until = self.services.base.ports.clock.monotonic() + NOTES_LIFETIME;
             self.state().dismissed = (notes.dismissed, until);
+            self.state().leader_counts = (notes.counts.unwrap_or_default(), until);
         }
         let list = serde_json::to_vec(&self.own.run(&self.services));
         v1::ChecksReply { list_json: list.expect("the list has no maps").into() }
+    }
+
+    /// The size of the list after the latest round of checks. It runs none, so it needs no token.
+    pub(crate) fn counts(&self) -> Option<Counts> {
+        self.state().counts
     }
 
     /// Runs the checks, and sets the gauges if the counts differ from those last `published`.
     fn publish(&self, published: &mut Vec<usize>) {
         // A follower shows none of these, but knows since when they last once it leads.
         self.cluster.run(&self.services);
-        let (mut own, state) = (self.own.run(&self.services), self.state());
+        let (mut own, mut state) = (self.own.run(&self.services), self.state());
         let (dismissed, until) = &state.dismissed;
         if self.services.base.ports.clock.monotonic() < *until {
             own.problems.retain(|problem| !dismissed.contains(&name_of(problem)));
         }
+        state.counts = Some(state.count(&own, self.services.base.ports.clock.monotonic()));
         let list = state.whole.as_ref().unwrap_or(&own);
         let count = |kind: &Kind| list.problems.iter().filter(|it| it.id == kind.id()).count();
         let counts = Vec::from_iter(Kind::ALL.iter().map(count).chain([list.unchecked.len()]));
@@ -183,11 +194,30 @@ impl ProblemReporter {
         let own = state.whole.as_ref()?.dismissed.iter().filter(|problem| problem.node == node);
         let (dismissed, first_seen_ms) =
             (own.map(name_of).collect(), self.first_seen.lock().clone());
-        Some(v1::LeaderNotes { first_seen_ms, dismissed })
+        let Counts { critical, warning, setup, unchecked } = state.whole.as_ref()?.counts();
+        let counts = Some(v1::ProblemCounts { critical, warning, setup, unchecked });
+        Some(v1::LeaderNotes { first_seen_ms, dismissed, counts })
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl State {
+    /// The leader's counts, but no less than this node's `own`, which the leader may not have seen.
+    fn count(&self, own: &Problems, now: Duration) -> Counts {
+        let (own, (leader, until)) = (own.counts(), &self.leader_counts);
+        match &self.whole {
+            Some(whole) => whole.counts(),
+            None if now >= *until => Counts { unchecked: own.unchecked + 1, ..own },
+            None => Counts {
+                critical: own.critical.max(leader.critical),
+                warning: own.warning.max(leader.warning),
+                setup: own.setup.max(leader.setup),
+                unchecked: own.unchecked.max(leader.unchecked),
+            },
+        }
     }
 }
 

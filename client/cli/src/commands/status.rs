@@ -51,8 +51,11 @@ impl Status {
             other => Failure::local(Failure::from(other).to_string()),
         })?;
         // The counts are those of the root namespace, and Vault's table has no such row.
-        let counts = (context.style == Style::Conclave && context.namespace().is_empty()).to_string();
-        let health = read(context, HEALTH, &[("tiebreakercode", "200"), ("problems", counts.as_str())]).await;
+        let counts =
+            (context.style == Style::Conclave && context.namespace().is_empty()).to_string();
+        let health =
+            read(context, HEALTH, &[("tiebreakercode", "200"), ("problems", counts.as_str())])
+                .await;
         let mut details =
             Box::pin(complete(context, &mut status, health.unwrap_or_default())).await;
         let mut code = exit_code(&status);

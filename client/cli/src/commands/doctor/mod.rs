@@ -161,7 +161,8 @@ mod tests {
     #[test]
     fn the_status_never_claims_more_than_was_checked() {
         let mut list = list();
-        let row = |list: &Problems| status_row(list.counts()).replace("; run `conclave doctor`", "!");
+        let row =
+            |list: &Problems| status_row(list.counts()).replace("; run `conclave doctor`", "!");
         list.problems.pop();
         assert_eq!(row(&list), "2 or more (1 critical, 1 warning)!");
         let unchecked = std::mem::take(&mut list.unchecked);

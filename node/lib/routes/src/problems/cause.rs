@@ -17,22 +17,16 @@ pub fn meaning(cause: &str) -> Option<(Scope, Kind, Do)> {
         "sealed" => (Node, Kind::NodeSealed, Do::RepairSealAndWait),
         "quarantined" | "removed" => (Node, Kind::NodeQuarantined, Do::Rejoin),
         "uninitialized" => (Node, Kind::NodeNotReady, Do::JoinOrInitialize),
-        "starting"
-        | "receiving_snapshot"
-        | "catching_up"
-        | "learner"
-        | "connecting" => (Node, Kind::NodeNotReady, Do::ReadLog),
-        "no_quorum" | "no_leader" | "cut_off" => {
-            (Node, Kind::NoLeader, Do::RestoreQuorum)
+        "starting" | "receiving_snapshot" | "catching_up" | "learner" | "connecting" => {
+            (Node, Kind::NodeNotReady, Do::ReadLog)
         }
+        "no_quorum" | "no_leader" | "cut_off" => (Node, Kind::NoLeader, Do::RestoreQuorum),
         "leader_unreachable" => (Node, Kind::NoLeader, Do::OpenClusterPort),
         "no_cluster_time" => (Node, Kind::NoLeader, Do::CorrectClock),
         "relayed" => (Node, Kind::LinkBroken, Do::OpenClusterPort),
         "halted" | "disk_full" => (Node, Kind::DiskFull, Do::FreeDiskSpace),
         "disk_slow" => (Node, Kind::DiskSlow, Do::UseFasterDisk),
-        "reads_refused" | "audit_failing" => {
-            (Node, Kind::AuditBlocked, Do::RepairAuditDevice)
-        }
+        "reads_refused" | "audit_failing" => (Node, Kind::AuditBlocked, Do::RepairAuditDevice),
         "no_child_processes" => (Node, Kind::NoChildProcesses, Do::AllowChildProcesses),
         "missing_plugins" => (Node, Kind::MissingPlugins, Do::InstallPlugins),
         "tiebreaker_exposed" => (Node, Kind::TiebreakerExposed, Do::RemoveJoinSecret),

@@ -8,6 +8,7 @@ mod table;
 mod alerts;
 mod backups;
 mod command;
+mod coverage;
 mod members;
 mod nodes;
 mod space;

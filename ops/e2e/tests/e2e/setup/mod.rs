@@ -7,6 +7,7 @@ mod guide;
 mod interrupted;
 mod joining;
 mod machine;
+mod no_problems;
 mod production;
 mod readiness;
 mod recovery;

@@ -16,6 +16,9 @@ use crate::{needs, step};
 /// Its example also needs a database and a CI system's JWT.
 const CI_JOB: &str = "docs/start/ci-job.md";
 
+/// Its example needs a database too.
+const APPLICATIONS: &str = "docs/use/applications.md";
+
 const CI_SYSTEM: &str = include_str!("ci-system.sh");
 
 /// It sets up its own servers, on these ports and the ones above them.
@@ -28,6 +31,7 @@ const NEWCOMER: &str = include_str!("newcomer.sh");
 pub(crate) const PAGES: &[&str] = &[
     "README.md",
     CI_JOB,
+    APPLICATIONS,
     GUIDE,
     "docs/start/getting-started.md",
     "docs/use/agent.md",
@@ -150,7 +154,7 @@ fn run_page(page: &Path, programs: &Path) -> anyhow::Result<usize> {
         let leader = cluster.nodes.iter().find(|node| is_leader(node.pid));
         leader.context("no leader")?.watchdog().expect_exit();
     }
-    let postgres = page.ends_with(CI_JOB).then(Postgres::start);
+    let postgres = (page.ends_with(CI_JOB) || page.ends_with(APPLICATIONS)).then(Postgres::start);
     if let Some(Postgres { port, .. }) = &postgres {
         let psql = conclave_testkit::program("psql");
         let (psql, password) = (psql.display(), Postgres::PASSWORD);

@@ -102,7 +102,8 @@ fn ca_params(
     // Trust stores find a CA by its subject, so each has its own.
     let id = hex::encode(&key.public_key_raw()[1..5]);
     let mut params = authority::long_lived(&format!("Conclave API CA {id}"))?;
-    params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
+    // The one intermediate is its successor, during a replacement.
+    params.is_ca = IsCa::Ca(BasicConstraints::Constrained(1));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
     params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
     params.name_constraints = Some(NameConstraints {

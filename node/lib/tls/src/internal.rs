@@ -22,8 +22,8 @@ pub fn domains(ca: &ApiCa) -> &[String] {
 
 /// A certificate in which `old` certifies the key of `new`, in PEM.
 ///
-/// `old` has a path length of 0. RFC 5280 leaves it to a client whether that applies to a trust
-/// anchor: rustls accepts the resulting chain, and OpenSSL and Go do not.
+/// With it, a client that trusts only `old` accepts what `new` issues. A CA that 0.3.0 created has a
+/// path length of 0, so clients ignore its signature and need `new` itself.
 ///
 /// # Errors
 /// [`TlsError::Make`] if a key is missing or signing fails.

@@ -57,4 +57,6 @@ pub(super) const CHECKS: &[Check] = &[
 /// The checks that have the same result on every node. The list has those of the node that makes
 /// it, without a node's name.
 pub(super) const CLUSTER_CHECKS: &[Check] =
-    &[causes::of_cluster, cluster::members, cluster::pause, cluster::clock_hold];
+    &[causes::of_cluster, cluster::members, cluster::pause, cluster::clock_hold, |node| {
+        Vec::from_iter(node.certificates.replacement_finding())
+    }];

@@ -29,6 +29,7 @@ fn strict_clients_accept_the_certificate_before_and_after_a_renewal() {
     node.api.post("sys/rotate/tls-ca/stage", json!({}));
     clients.assert_accept(&node.api, "localhost");
     node.api.post("sys/rotate/tls-ca/switch", json!({}));
+    clients.assert_accept(&node.api, "localhost");
     let clients = Clients::trusting(node.api.ca_file().unwrap());
     clients.assert_accept(&node.api, "localhost");
 
@@ -93,7 +94,7 @@ impl Clients {
             "--host-resolver-rules=MAP localhost 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
         );
         let served =
-            run(self.command(&program("openssl"), "s_client -connect").arg(api.authority()));
+            run(self.command(&program("openssl"), "s_client -showcerts -connect").arg(api.authority()));
         fs::write(self.0.path().join("served.crt"), served).unwrap();
         let mut openssl = self.command(&program("openssl"), VERIFY);
         [
@@ -125,4 +126,4 @@ assert context.verify_flags & ssl.VERIFY_X509_STRICT
 print(urllib.request.urlopen(sys.argv[1], context=context).read())";
 const CHROMIUM: &str = "--headless --no-sandbox --disable-gpu --disable-background-networking \
     --disable-component-update --no-first-run --dump-dom";
-const VERIFY: &str = "verify -x509_strict -purpose sslserver -trusted ca.crt served.crt";
+const VERIFY: &str = "verify -x509_strict -purpose sslserver -trusted ca.crt -untrusted served.crt served.crt";

@@ -9,6 +9,7 @@ use conclave_testkit::wait_until;
 use serde_json::{Value, json};
 
 use super::{assert_reports, auto_node, initialize, start, status};
+use crate::doctor::Doctor;
 
 /// A user of the CLI, whose profile has pinned the CA.
 struct User(PathBuf);
@@ -108,6 +109,8 @@ fn a_sealed_member_stays_trusted_and_delays_the_finish() {
     start(&mut second);
     wait_until("the join", || second.api.get("sys/seal-status")["initialized"] == true);
     second.unseal(&shares);
+    wait_until("the cluster's CA", || text(&second, "source") == "auto");
+    second.api = second.api.with_token(first.api.token());
     Node::wait_for_voters(&[&first, &second]);
     let old = text(&first, "ca_fingerprint");
 
@@ -148,4 +151,20 @@ fn the_immediate_form_erases_both_cas_and_a_restore_revives_neither() {
     assert_eq!(now["ca_fingerprint"], new["ca_fingerprint"]);
     let retired = json!([staged["other_ca_fingerprint"], staged["ca_fingerprint"]]);
     assert_eq!(status(&node)["retired_ca_fingerprints"], retired);
+}
+
+#[test]
+fn doctor_leads_from_a_staged_ca_to_the_finish() {
+    const ID: &str = "ca_replacement_unfinished";
+    let directory = tempfile::tempdir().unwrap();
+    let mut node = auto_node(directory.path(), "a");
+    start(&mut node);
+    initialize(&mut node);
+    let staged = node.api.post("sys/rotate/tls-ca/stage", json!({}))["data"].take();
+    let doctor = Doctor::new(&node.api);
+    for _ in ["switch", "finish"] {
+        doctor.run_remedy(&doctor.wait_for(ID), "");
+    }
+    doctor.wait_until_clear(ID);
+    assert_eq!(status(&node)["ca_fingerprint"], staged["other_ca_fingerprint"]);
 }

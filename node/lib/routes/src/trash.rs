@@ -193,7 +193,7 @@ pub struct NamespaceUsage {
 /// Reads the cluster's retention. With a `retention`, it is the dry run of [`WRITE_CONFIG`].
 pub const READ_CONFIG: Route<ConfigRequest, Config> = Route::new(Method::Get, "sys/config/trash");
 /// Sets the cluster's retention. Only a dry run returns data.
-pub const WRITE_CONFIG: Route<ConfigRequest, Config> =
+pub const WRITE_CONFIG: Route<ConfigRequest, Option<Config>> =
     Route::new(Method::Post, READ_CONFIG.pattern);
 
 /// The settings of the trash.

@@ -106,11 +106,11 @@ fn the_cli_asks_only_on_a_terminal() {
     let question = "erases 1 entry in 1 namespace at once. Continue? [y/N]";
     assert!(on_terminal("trash config -retention=0", "n").contains(question));
     assert_eq!(entries(), 1);
-    on_terminal("trash config -retention=0 -delay", "y");
+    assert!(on_terminal("trash config -retention=0 -delay", "y").contains("Success!"));
     assert_eq!(entries(), 0);
     let shown = on_terminal("trash config", "");
     let (_, command) = shown.trim().split_once("with: conclave ").unwrap();
-    on_terminal(command, "");
+    assert!(on_terminal(command.lines().next().unwrap(), "").contains("Success!"));
     assert_eq!(entries(), 1);
     assert!(on_terminal("trash config -retention=0 -yes", "").contains("this retention erases 1"));
 }

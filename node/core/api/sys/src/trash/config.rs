@@ -24,8 +24,12 @@ pub(super) async fn read(
     cx: &mut Context<'_>,
     query: ConfigRequest,
 ) -> Result<Data<Config>, Error> {
+    Data::new(&settings(cx, &query).await?)
+}
+
+async fn settings(cx: &mut Context<'_>, query: &ConfigRequest) -> Result<Config, Error> {
     let erasure = match query.retention.is_some() || query.delay.is_some() {
-        true => Some(Change::of(cx, &query)?.erasure(cx).await?),
+        true => Some(Change::of(cx, query)?.erasure(cx).await?),
         false => None,
     };
     let wall = cx.kernel.wall_time(cx.call.now_ms);
@@ -33,16 +37,16 @@ pub(super) async fn read(
         previous_retention: delay.previous_ms / 1000,
         until: wall.format(delay.ends_ms()),
     });
-    Data::new(&Config { retention: trash::retention_ms(cx.tx)? / 1000, delay, erasure })
+    Ok(Config { retention: trash::retention_ms(cx.tx)? / 1000, delay, erasure })
 }
 
 pub(super) async fn write(
     cx: &mut Context<'_>,
     body: ConfigRequest,
-) -> Result<Data<Config>, Error> {
+) -> Result<Data<Option<Config>>, Error> {
     let change = Change::of(cx, &body)?;
     if matches!(body.dry_run, Some(Boolean(true))) {
-        return read(cx, body).await;
+        return Data::new(&Some(settings(cx, &body).await?));
     }
     let Change { retention_ms, delay } = change;
     let erasure = change.erasure(cx).await?;

@@ -157,9 +157,10 @@ fn floods_use_up_only_their_own_shares() {
     flood("access settings", |n| {
         bench.post_as(&a, &format!("a/sys/policies/acl/p{n}"), &json!({"policy": all}))
     });
+    delete(&a, "a/kv/large").unwrap();
     flood("removals", |_| delete(&a, "a/sys/policies/acl/missing"));
 
-    delete(&a, "a/kv/large").unwrap();
+    bench.post_as(&a, "a/sys/trash/purge/kv/large", &json!({})).unwrap();
     delete(&b, "b/sys/policies/acl/admin").unwrap();
     let operator = client_token(&log_in("anna", "admin").unwrap());
     for _ in 0..500 {

@@ -41,8 +41,8 @@ remedies! {
     RepairLeader
         "Solve the leader's other problems in this list.";
     FreeDiskSpace
-        "Enlarge the node's volume, delete data or other files, or raise \
-         `data_bytes_max`.";
+        "Enlarge the node's volume, delete other files, or raise `data_bytes_max`. Deleted \
+         data frees its space only when you erase it with `conclave trash purge`.";
     UseFasterDisk
         "Move other work off the node's disk, or give it a faster one.";
     RepairAuditDevice

@@ -50,6 +50,7 @@ impl Executor {
     pub fn run<T>(&self, future: impl Future<Output = T>) -> T {
         let mut future = pin!(future);
         let mut context = Context::from_waker(Waker::noop());
+        let mut rounds_without_timer = 0;
         loop {
             for _ in 0..4 {
                 if let Poll::Ready(value) = future.as_mut().poll(&mut context) {
@@ -61,6 +62,11 @@ impl Executor {
                 });
                 let open: Vec<_> = open.collect();
                 self.tasks.lock().unwrap().extend(open);
+            }
+            // A handler that only yields needs more polls, and has no timer.
+            if self.sleepers.lock().unwrap().is_empty() && rounds_without_timer < 1000 {
+                rounds_without_timer += 1;
+                continue;
             }
             self.advance();
         }

@@ -50,7 +50,8 @@ function view({ problems: open, dismissed, unchecked, ready_for_secrets: isReady
       "problems",
       all.map((problem) => entry(problem, action(problem))),
     );
-  const found = open.length ? `${count(open.length, "problem")}.` : "No problems found.";
+  const none = unchecked.length ? "No problem is known." : "No problems found.";
+  const found = open.length ? `${count(open.length, "problem")}.` : none;
   return [
     muted(
       found,

@@ -80,7 +80,7 @@ pub(super) fn obstacle(probes: &[Probe]) -> Option<String> {
         ),
         health if !health.initialized => Some("the node is not initialized"),
         health if health.sealed => {
-            Some("the node is sealed, so it cannot check a token; try another with -address")
+            Some("a sealed or quarantined node cannot check a token; try another with -address")
         }
         _ => None,
     };

@@ -46,7 +46,8 @@ fn summary(list: &Problems) -> String {
         (number > 0).then(|| format!("{number} {}", name(severity)))
     });
     let found = match list.problems.len() {
-        0 => "No problems found.".into(),
+        0 if list.unchecked.is_empty() => "No problems found.".into(),
+        0 => "No problem is known.".into(),
         all => format!("{}: {}.", count(all, "problem"), Vec::from_iter(parts).join(", ")),
     };
     match list.unchecked.len() {

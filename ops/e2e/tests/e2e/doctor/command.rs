@@ -16,8 +16,12 @@ fn a_node_that_cannot_serve_the_list_still_gets_its_remedies() {
     node.wait_until_listening();
     let (code, text) = node.doctor().output("conclave doctor");
     assert!(code == 2 && text.contains("conclave operator init"), "{code}: {text}");
+    assert!(text.contains("the node is not initialized"), "{text}");
+    node.doctor().wait_for("node_not_ready");
 
     let shares = node.init(json!({"secret_shares": 1, "secret_threshold": 1}));
+    node.doctor().wait_until_clear("node_not_ready");
+    node.api.post("sys/seal", json!({}));
     let doctor = node.doctor();
     let report = doctor.report();
     assert_eq!((report.exit_code, report.ready_for_secrets), (4, None), "{report:#?}");
@@ -105,11 +109,11 @@ fn a_problem_is_dismissed_and_listed_again() {
 #[test]
 fn status_counts_the_problems_on_every_node_without_using_the_token() {
     let cluster = Cluster::start(3);
-    let (root, log) = (cluster.api(), cluster.directory().join("audit.log"));
+    let root = cluster.api();
     run(&mut cluster.cli(&["operator", "pause"]));
     let token = root.post("auth/token/create", json!({"policies": ["default"], "num_uses": 1}));
     let token = token["auth"]["client_token"].as_str().unwrap();
-    root.post("sys/audit/file", json!({"type": "file", "options": {"file_path": log}}));
+    root.post("sys/audit/file", json!({"type": "file", "options": {"file_path": "stdout"}}));
     let last_row = |doctor: &Doctor| {
         run(&mut doctor.shell("conclave status")).lines().last().unwrap().to_owned()
     };
@@ -124,7 +128,11 @@ fn status_counts_the_problems_on_every_node_without_using_the_token() {
         assert!(last_row(&Doctor::new(&node.api.with_token(""))).ends_with("`conclave doctor`"));
         assert!(!run(&mut narrow.shell("conclave status -format=json")).contains("problems"));
     }
-    assert!(!std::fs::read_to_string(&log).unwrap().contains("permission denied"));
+    let log = cluster.log();
+    assert!(
+        log.contains(r#""path":"sys/problems""#) && !log.contains("permission denied"),
+        "{log}"
+    );
     assert_eq!(root.post("auth/token/lookup", json!({"token": token}))["data"]["num_uses"], 1);
     assert_eq!(cluster.nodes[cluster.leader()].api.get("sys/health").get("problems"), None);
 

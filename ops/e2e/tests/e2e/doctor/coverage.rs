@@ -24,22 +24,11 @@ fn every_kind_has_a_section_and_a_case() {
 
     let mut grep = Command::new("grep");
     let tests = run(grep.args(["-rh", "", "--include=*.rs"]).arg(repository("ops/e2e/tests")));
-    let mut tested = captures(r#"(?:Case \{\s*id: |\.wait_for\()"(\w+)""#, &tests);
-    for (id, file) in ELSEWHERE {
-        let source = fs::read_to_string(repository(file)).unwrap();
-        assert!(kinds.contains(*id) && source.contains(id), "{file} does not test {id}");
-        tested.insert((*id).into());
-    }
-    assert_eq!(
-        &kinds - &tested,
-        BTreeSet::new(),
-        "add a `Case` for each, or a line to `ELSEWHERE`"
-    );
+    // A `Case`, or a test of another area that waits for the problem.
+    let tested = captures(r#"(?:\sid: |\.wait_for\(|const ID: &str = )"(\w+)""#, &tests);
+    assert_eq!(&kinds - &tested, BTreeSet::new(), "kinds that no test causes");
 }
 
 fn captures(pattern: &str, text: &str) -> BTreeSet<String> {
     Regex::new(pattern).unwrap().captures_iter(text).map(|found| found[1].to_owned()).collect()
 }
-
-/// The kinds that have neither a `Case` nor a call of `Doctor::wait_for`, and the file of their test.
-const ELSEWHERE: &[(&str, &str)] = &[];

@@ -9,6 +9,7 @@ mod alerts;
 mod backups;
 mod command;
 mod coverage;
+mod machines;
 mod members;
 mod nodes;
 mod space;

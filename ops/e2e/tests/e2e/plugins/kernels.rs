@@ -10,6 +10,7 @@ use seccompiler::{
 };
 use serde_json::json;
 
+use crate::doctor::Fixture as _;
 use crate::plugins::database;
 use crate::plugins::fixture::Fixture;
 use crate::plugins::missing::wait_for_missing;
@@ -78,11 +79,13 @@ fn a_node_that_cannot_run_a_child_process_reports_it_until_it_can() {
     let node = restart(&mut fixture, 0, &wrapper);
     node.wait_for_log("this node cannot run child processes");
     wait_for_missing(node, 1);
+    node.doctor().wait_for("no_child_processes");
 
     let mut inside = Command::new(program("nsenter"));
     inside.args(["--user", "--mount", "--preserve-credentials", "--target", &node.pid.to_string()]);
     run(inside.args(["umount", "--no-mtab", "/proc"]));
     wait_for_missing(node, 0);
+    node.doctor().wait_until_clear("no_child_processes");
     fixture.wait_for_plugin();
 }
 

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard};
 
+use conclave_core::internal::clock::JUMP_MS_MIN;
 use conclave_core::internal::safeguards;
 use conclave_routes::problems::{Finding, Kind, Remedy};
 use tokio::task::block_in_place;
@@ -109,9 +110,14 @@ impl Room {
         Ok(())
     }
 
+    /// A hold begins only once the cluster time has followed a clock's jump, but the jump makes a
+    /// backup due at once. So a clock that is far ahead counts as a hold.
     fn may_delete(&self) -> bool {
+        let clock = self.base.clock_status();
+        let ahead_ms = clock.clock_skew_seconds.unwrap_or(0).saturating_mul(1000);
         self.base.pause().is_some_and(|pause| !pause.is_paused())
-            && self.base.clock_status().clock_hold.is_none()
+            && clock.clock_hold.is_none()
+            && ahead_ms < JUMP_MS_MIN.cast_signed()
     }
 
     /// Lists the schedules that may be thinned out on a volume. An unreadable directory is left out.

@@ -2,8 +2,9 @@
 
 use std::fs;
 use std::path::PathBuf;
+use std::process::Command;
 
-use conclave_testkit::{Api, Node, built, run, wait_until};
+use conclave_testkit::{Api, Node, built, program, run, wait_until};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -153,6 +154,70 @@ fn the_states_of_the_cluster_are_listed_until_they_end() {
 }
 
 #[test]
+fn a_node_that_cannot_audit_or_was_removed_is_reported_until_it_is_repaired() {
+    let mut voters = Voters::start();
+    let (doctor, api) = (voters.doctor(), voters.nodes[0].api.clone());
+    let node = &mut voters.nodes[2];
+    node.configure(&json!({"audit": {"file": null}})).unwrap();
+    node.kill().and_then(|()| node.start()).unwrap();
+    node.api.retrying(&[501, 503]).get("sys/audit");
+    fs::remove_file(socket(node)).unwrap();
+    wait_until("a refusal", || node.api.request("GET", "sys/audit", Value::Null).0 != 200);
+    assert_eq!(doctor.wait_for("audit_blocked").node, "c");
+    receive_audit(&socket(node));
+    doctor.wait_until_clear("audit_blocked");
+
+    // It is no longer a member, so only its own metric has the problem.
+    node.kill().unwrap();
+    api.retrying(&[400, 503]).post("sys/storage/raft/remove-peer", json!({"server_id": "c"}));
+    node.start().unwrap();
+    node.wait_until_listening();
+    wait_until("the gauge", || gauge(node, "node_quarantined", "critical") == Some(1));
+    node.stop().unwrap();
+    run(Command::new(&node.program).args(["rejoin", "--yes", "--config"]).arg(&node.config_file));
+    node.start().unwrap();
+    Node::wait_for_voters(&Vec::from_iter(&voters.nodes));
+    let node = &voters.nodes[2];
+    wait_until("the gauge", || gauge(node, "node_quarantined", "critical") == Some(0));
+}
+
+#[test]
+fn a_node_that_stays_a_learner_is_listed_until_it_votes() {
+    let (voters, directory) = (Voters::start(), tempfile::tempdir().unwrap());
+    let stabilize = |time: &str| {
+        let (api, body) = (&voters.nodes[0].api, json!({"server_stabilization_time": time}));
+        api.retrying(&[503]).post("sys/storage/raft/autopilot/configuration", body);
+    };
+    stabilize("1h");
+    let mut node = Node::new(&built("conclaved"), directory.path(), "d").unwrap();
+    write_key(&node, KEY);
+    node.configure(&json!({"seal": {"static": {"key_file": "seal.key"}}})).unwrap();
+    node.join(&[&voters.nodes[0]]).and_then(|()| node.start()).unwrap();
+    assert_eq!(voters.doctor().wait_for("node_not_ready").node, "d");
+    stabilize("0s");
+    voters.doctor().wait_until_clear("node_not_ready");
+}
+
+#[test]
+#[ignore = "needs strace"]
+fn a_slow_disk_is_listed_until_it_is_replaced() {
+    let mut voters = Voters::start();
+    let (doctor, api) = (voters.doctor(), voters.nodes[0].api.clone());
+    let (node, strace) = (&mut voters.nodes[2], program("strace").display().to_string());
+    let delay = ["--trace=fdatasync", "--inject=fdatasync:delay_exit=600ms", "--output=/dev/null"];
+    let wrapper = [&[&*strace, "-D", "-f", "--seccomp-bpf"][..], &delay].concat();
+    node.kill().and_then(|()| node.spawn(&mut node.command_under(&wrapper))).unwrap();
+    node.wait_until_listening();
+    wait_until("the slow syncs", || {
+        api.retrying(&[503]).post("cubbyhole/a", json!({"a": "b"}));
+        node.log().contains("the disk is too slow")
+    });
+    assert_eq!(doctor.wait_for("disk_slow").node, "c");
+    node.kill().and_then(|()| node.start()).unwrap();
+    doctor.wait_until_clear("disk_slow");
+}
+
+#[test]
 fn a_certificate_is_listed_until_it_is_replaced() {
     let directory = tempfile::tempdir().unwrap();
     let mut node = Node::new(&built("conclaved"), directory.path(), "a").unwrap();
@@ -241,6 +306,7 @@ fn without_a_quorum_a_valid_token_gets_the_problems_of_the_members_only() {
     let silent = unchecked.iter().filter(|it| it["reason"] == "it does not respond");
     assert_eq!((silent.count(), unchecked.len()), (2, 3), "{list}");
     wait_until("the gauge", || gauge(&voters.nodes[survivor], "no_leader", "critical") == Some(1));
+    assert_eq!(Doctor::new(&api).wait_for("no_leader").node, voters.nodes[survivor].name);
     for other in [unprivileged, api.with_token("unknown")] {
         assert_eq!(other.request("GET", "sys/problems", Value::Null).0, 403);
     }

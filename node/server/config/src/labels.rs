@@ -47,7 +47,7 @@ impl NodeConfig {
     /// values, which may be secret or differ between regions.
     #[must_use]
     pub fn leader_settings(&self) -> Vec<String> {
-        let backups = self.backups.iter().map(|it| format!("`backup \"{}\"`", it.name));
+        let backups = self.backups.iter().map(|it| schedule_setting(&it.name));
         let others = [
             ("an `audit` block", !self.audit.devices.is_empty()),
             ("`plugin_directory`", self.plugins.is_some()),
@@ -58,6 +58,11 @@ impl NodeConfig {
             .chain(others.iter().filter(|(_, is_set)| *is_set).map(|(name, _)| (*name).to_owned()))
             .collect()
     }
+}
+
+/// A schedule's entry in [`NodeConfig::leader_settings`]. Released nodes send this form.
+pub fn schedule_setting(name: &str) -> String {
+    format!("`backup \"{name}\"`")
 }
 
 fn read_name(storage: &mut Section, key: &str) -> Result<Option<String>, ConfigError> {

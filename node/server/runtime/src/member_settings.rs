@@ -11,13 +11,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use conclave_proto::v1;
 use conclave_raft::Target;
-use conclave_routes::problems::{Finding, Kind, Remedy};
+use conclave_routes::problems::{Finding, Kind, Remedy, Unchecked};
 use futures::future::join_all;
 use serde_json::{Map, Value};
 
 use crate::base::Base;
 use crate::config::NodeConfig;
-use crate::config::internal::{Difference, Member, SharedSettings, differences};
+use crate::config::internal::{Difference, Member, SharedSettings, differences, schedule_setting};
 use crate::peer::TonicTransport;
 use crate::phase::Phase;
 use crate::topology::Topology;
@@ -96,13 +96,29 @@ impl MemberSettings {
         findings
     }
 
+    /// The entry for a member whose settings this node cannot compare with its own.
+    pub(crate) fn unchecked(&self, member: &v1::Member) -> Option<Unchecked> {
+        if self.topology.labels(member.node_id).tiebreaker {
+            return None;
+        }
+        let reason = match self.topology.shared_settings(member.node_id)? {
+            Some(shared) if shared.version == self.own().running.version => return None,
+            Some(_) => "it runs another version; finish the upgrade",
+            None => "they exceed the size limit, or it runs a later version; compare them by hand",
+        };
+        let [check, node, reason] = ["the shared settings", member.name.as_str(), reason].map(str::to_owned);
+        Some(Unchecked { check, node, reason, ..Unchecked::default() })
+    }
+
     /// Shows an error in each of this node's backup schedules that the leader does not have. Their
     /// stored status is that of the last leader that had them.
     pub(crate) fn mark_idle_schedules(&self, statuses: &mut Map<String, Value>) {
         let leader = self.base.phase().running().and_then(|running| running.remote_leader());
         let Some(Target { node_id, member }) = leader else { return };
-        let Some(Some(shared)) = self.topology.shared_settings(node_id) else { return };
-        for (_, status) in statuses.iter_mut().filter(|(name, _)| !shared.has_schedule(name)) {
+        // Unlike the shared settings, this list also comes from a leader of the previous release.
+        let Some(settings) = self.topology.leader_settings(node_id) else { return };
+        let is_idle = |name: &str| !settings.contains(&schedule_setting(name));
+        for (_, status) in statuses.iter_mut().filter(|(name, _)| is_idle(name)) {
             let errors = status["consecutive_errors"].as_u64().unwrap_or_default();
             status["consecutive_errors"] = errors.max(1).into();
             status["in_progress"] = false.into();

@@ -64,11 +64,6 @@ impl SharedSettings {
         self.settings.iter().find(|setting| setting.keys == keys)
     }
 
-    /// Whether there is a `backup` block with this name.
-    pub fn has_schedule(&self, name: &str) -> bool {
-        self.settings.iter().any(|setting| setting.schedule() == Some(name))
-    }
-
     /// The names of the settings that `other` adds, lacks or changes.
     pub fn changes(&self, other: &Self) -> Vec<String> {
         let changed = self.settings.iter().filter(|it| other.get(&it.keys) != Some(*it));

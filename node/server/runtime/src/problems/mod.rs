@@ -167,6 +167,7 @@ impl ProblemReporter {
                 Ok(own) => {
                     list.problems.extend(own.problems);
                     list.unchecked.extend(own.unchecked);
+                    list.unchecked.extend(self.services.settings.unchecked(&view.member));
                 }
                 Err(error) => list.unchecked.push(unchecked(name, &error.to_string())),
             }

@@ -106,7 +106,8 @@ impl MemberSettings {
             Some(_) => "it runs another version; finish the upgrade",
             None => "they exceed the size limit, or it runs a later version; compare them by hand",
         };
-        let [check, node, reason] = ["the shared settings", member.name.as_str(), reason].map(str::to_owned);
+        let [check, node, reason] =
+            ["the shared settings", member.name.as_str(), reason].map(str::to_owned);
         Some(Unchecked { check, node, reason, ..Unchecked::default() })
     }
 

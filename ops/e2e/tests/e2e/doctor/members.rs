@@ -1,6 +1,6 @@
 //! Differences between the members' shared settings.
 
-use conclave_testkit::{Node, Regions, Signal};
+use conclave_testkit::{Node, Regions, Signal, built};
 use serde_json::{Value, json};
 
 use super::{Case, Doctor, Fixture, Problem, check};
@@ -113,15 +113,31 @@ fn each_difference_is_listed_and_its_remedy_clears_it() {
 
 #[test]
 fn a_node_that_joins_with_other_settings_warns_while_it_is_still_sealed() {
-    let cluster = Regions::builder().voters("east", 1).configure("", json!({"ui": true})).start();
-    let (first, directory) = (&cluster.nodes[0], cluster.directory().join("new"));
-    let mut new = Node::new(&conclave_testkit::built("conclaved"), &directory, "new").unwrap();
-    new.join(&[first]).unwrap();
-    let secret = &first.config().unwrap()["join_secret_file"];
-    let replica = json!({"raft": {"retry_join_as_non_voter": true}});
-    new.configure(&json!({"join_secret_file": secret, "storage": replica})).unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    let secret = directory.path().join("secret");
+    std::fs::write(&secret, "5a".repeat(32)).unwrap();
+    let [mut first, mut new] = ["first", "new"].map(|name| {
+        let node = Node::new(&built("conclaved"), &directory.path().join(name), name).unwrap();
+        node.configure(&json!({"join_secret_file": secret, "ui": name == "first"})).unwrap();
+        node
+    });
+    first.start().unwrap();
+    let shares = first.init(json!({"secret_shares": 1, "secret_threshold": 1}));
+    first.unseal(&shares);
+    new.join(&[&first]).unwrap();
     new.start().unwrap();
-    new.wait_for_log("`ui` is false on new, but true on east-1");
+    new.wait_for_log("`ui` is false on new, but true on first");
+}
+
+#[test]
+fn settings_that_are_too_large_to_send_are_unchecked() {
+    let hosts = Vec::from_iter((0..600).map(|at| format!("db-{at}.example.com")));
+    let builder = Regions::builder().voters("east", 2);
+    let members = Members(builder.configure("", json!({"outbound_allow": hosts})).start());
+    let report = members.doctor().wait_until("the unchecked member", |report| {
+        report.unchecked.iter().any(|it| it["check"] == "the shared settings")
+    });
+    assert!(report.find("setting_differs").is_none(), "{report:#?}");
 }
 
 const STATUS: &str = "sys/storage/raft/snapshot-auto/status/hourly";

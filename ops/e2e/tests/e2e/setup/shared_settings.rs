@@ -5,7 +5,7 @@ use std::fs;
 use conclave_e2e::run;
 use serde_json::{Value, json};
 
-use super::joining::wait_for_voters;
+use super::joining::{wait_for_ca, wait_for_voters};
 use super::machine::{Machine, notes, text};
 
 const EDITS: &str = r#"
@@ -51,12 +51,17 @@ fn a_new_leader_behaves_like_the_node_that_was_edited_by_hand() {
 
     let _second = second.start();
     wait_for_voters(&anna, 2);
+    wait_for_ca(&second, &first);
     let api = second.api().with_token(anna.token());
-    let at_second = api.retrying(&[503]);
-    second.wait_until_ready();
-    anna.post("sys/step-down", json!({}));
-    at_second.wait_for("sys/leader", |leader| leader["is_self"] == true);
-    let token = at_second.post("auth/token/create-orphan", json!({"ttl": "700h"}));
+    let at_second = api.retrying(&[429, 474, 501, 503]);
+    at_second.wait_for_status("sys/health?standbyok=true", 200);
+    at_second.wait_for("sys/leader", |leader| {
+        if leader["is_self"] == false {
+            anna.request("POST", "sys/step-down", json!({}));
+        }
+        leader["is_self"] == true
+    });
+    let token = at_second.post("auth/token/create", json!({"ttl": "700h"}));
     assert_eq!(token["auth"]["lease_duration"], 8 * 3600);
     let weekly = anna.retrying(&[503]).get("sys/storage/raft/snapshot-auto/status/weekly");
     assert_eq!(weekly["data"]["consecutive_errors"], 0);

@@ -9,10 +9,11 @@ use super::{Listed, NONE, bench};
 fn only_the_root_namespace_is_asked_for_audit_safeguards_and_two_administrators() {
     let bench = bench();
     let setup = || Listed::of(&bench, "").setup();
-    assert_eq!(setup(), ["audit_off", "safeguards_off", "too_few_administrators", "root_token"]);
+    let all = ["no_backup", "audit_off", "safeguards_off", "too_few_administrators", "root_token"];
+    assert_eq!(setup(), all);
     assert_eq!(Listed::of(&bench, "team/").setup(), NONE);
     bench.write("sys/config/safeguards", &json!({"enabled": true})).unwrap();
-    assert_eq!(setup(), ["audit_off", "too_few_administrators", "root_token"]);
+    assert_eq!(setup(), ["no_backup", "audit_off", "too_few_administrators", "root_token"]);
 }
 
 #[test]

@@ -8,7 +8,7 @@ use super::files::{sources, without_tests};
 /// The number of expressions such as `value["name"]` below each directory, outside tests. Most that
 /// remain read Vault's open-ended responses. A number may only fall.
 const INDEXES: [(&str, usize); 4] =
-    [("node/core/", 157), ("client/cli/", 199), ("client/sync-cli/", 3), ("client/sdk/", 46)];
+    [("node/core/", 152), ("client/cli/", 199), ("client/sync-cli/", 3), ("client/sdk/", 46)];
 
 /// The files in `node/core` that compare a field `kind` of something other than a mount with a text.
 const OTHER_KINDS: [&str; 12] = [

@@ -209,6 +209,7 @@ tests:
       - { series: 'conclave_problems{job="conclave", instance="b", id="x", severity="critical"}', values: 0x5 1x20 0x1500 }
       - { series: 'conclave_problems{job="conclave", instance="a", id="y", severity="warning"}', values: 0x5 2x20 0x1500 }
       - { series: 'conclave_problems{job="conclave", instance="a", id="z", severity="setup"}', values: 0x5 1x1520 }
+      - { series: 'conclave_problems_unchecked{job="conclave", instance="a"}', values: 0x5 1x1520 }
     promql_expr_test:
       - { expr: ALERTS, eval_time: 5m, exp_samples: [] }
       - expr: *firing
@@ -223,4 +224,5 @@ tests:
       - expr: *firing
         eval_time: 25h
         exp_samples:
+          - { labels: '{alertname="ConclaveChecksIncomplete"}', value: 1 }
           - { labels: '{alertname="ConclaveSetupIncomplete"}', value: 1 }

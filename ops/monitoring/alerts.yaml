@@ -24,6 +24,13 @@ groups:
         annotations:
           manual: docs/operate/alerts.md#conclavesetupincomplete
           summary: "{{ $labels.job }} is not ready for real secrets ({{ $labels.id }}); run `conclave doctor`."
+      - alert: ConclaveChecksIncomplete
+        expr: max by (job) (conclave_problems_unchecked) > 0
+        for: 1h
+        labels: { severity: info }
+        annotations:
+          manual: docs/operate/alerts.md#conclavechecksincomplete
+          summary: "{{ $labels.job }} has checks that cannot run; run `conclave doctor`."
       - alert: ConclaveNodeDown
         expr: up{job=~".*conclave.*"} == 0
         for: 2m

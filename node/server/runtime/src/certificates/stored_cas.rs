@@ -107,7 +107,7 @@ impl StoredCas {
         Ok(())
     }
 
-    /// Erases both CAs at once, because whoever stole one key has the other too.
+    /// Erases both CAs at once, because a thief of one key has the other too.
     pub(super) fn replace_now(&mut self, new: ApiCa) {
         self.retire_other();
         self.other = Some(std::mem::replace(&mut self.current, new));

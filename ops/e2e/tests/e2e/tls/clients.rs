@@ -93,8 +93,9 @@ impl Clients {
         chromium.arg(
             "--host-resolver-rules=MAP localhost 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
         );
-        let served =
-            run(self.command(&program("openssl"), "s_client -showcerts -connect").arg(api.authority()));
+        let served = run(self
+            .command(&program("openssl"), "s_client -showcerts -connect")
+            .arg(api.authority()));
         fs::write(self.0.path().join("served.crt"), served).unwrap();
         let mut openssl = self.command(&program("openssl"), VERIFY);
         [
@@ -126,4 +127,5 @@ assert context.verify_flags & ssl.VERIFY_X509_STRICT
 print(urllib.request.urlopen(sys.argv[1], context=context).read())";
 const CHROMIUM: &str = "--headless --no-sandbox --disable-gpu --disable-background-networking \
     --disable-component-update --no-first-run --dump-dom";
-const VERIFY: &str = "verify -x509_strict -purpose sslserver -trusted ca.crt -untrusted served.crt served.crt";
+const VERIFY: &str =
+    "verify -x509_strict -purpose sslserver -trusted ca.crt -untrusted served.crt served.crt";

@@ -140,7 +140,7 @@ impl Forwarder {
         let explain = |reply: ErrorReply| reply.map(|error| self.health.explain(running, error));
         match result.unwrap_or_else(|| Err(sealed().into())) {
             Err(reply) if seal::lacks_quorum(core, &request, &reply.error) => {
-                Box::pin(self.serve_alone(running, core, &request, &hangup)).await
+                Box::pin(self.seal_alone(running, core, &request, &hangup)).await
             }
             Err(reply) if may_succeed_on_leader(core, &request, &reply.error) => {
                 let spent = self.base.ports.clock.monotonic().saturating_sub(began);

@@ -1,8 +1,7 @@
-//! Routes the requests for the list of problems, which must work when little else does.
+//! Routes the requests for the list of problems.
 //!
 //! The leader makes the list, because it knows since when each problem lasts. If it cannot, this
-//! node does. Without a quorum, the root namespace's request is authorized and audited on this
-//! node's own state, and its response then has only the problems of the members.
+//! node does, as for any other read.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -37,15 +36,7 @@ impl Forwarder {
                 Err(_) => {}
             }
         }
-        let is_root = request.path == LIST.pattern
-            && matches!(request.namespace.trim_matches('/'), "" | "root");
-        let read = self.dispatch_read(phase.clone(), request.clone(), hangup.clone());
-        match Box::pin(read).await {
-            Err(reply) if is_root && is_outage(&reply.error) => {
-                Box::pin(self.serve_alone(running, core, &request, &hangup)).await
-            }
-            served => served,
-        }
+        Box::pin(self.dispatch_read(phase.clone(), request, hangup)).await
     }
 }
 

@@ -13,8 +13,7 @@ use super::Forwarder;
 use crate::running::Running;
 
 impl Forwarder {
-    /// Serves a request from this node's own state.
-    pub(super) async fn serve_alone(
+    pub(super) async fn seal_alone(
         &self,
         running: &Running,
         core: &Arc<Core>,

@@ -285,31 +285,17 @@ fn dismiss_a_sealed_member(voters: &Voters) {
 }
 
 #[test]
-fn without_a_quorum_a_valid_token_gets_the_problems_of_the_members_only() {
+fn without_a_quorum_no_token_gets_the_list_but_the_metric_and_doctor_name_the_cause() {
     let mut voters = Voters::start();
     let (leader, survivor) = (Node::leader(&voters.nodes), (Node::leader(&voters.nodes) + 1) % 3);
     let api = voters.nodes[survivor].api.clone();
-    let token = api.post("auth/token/create", json!({"policies": ["default"]}));
-    let unprivileged = api.with_token(token["auth"]["client_token"].as_str().unwrap());
-    unprivileged.get("auth/token/lookup-self");
     for index in [leader, 3 - leader - survivor] {
         voters.nodes[index].kill().unwrap();
     }
-    let ids = |list: &Value| {
-        let problems = list["data"]["problems"].as_array().into_iter().flatten();
-        Vec::from_iter(problems.map(|it| it["id"].as_str().unwrap().to_owned()))
-    };
-    let list =
-        api.retrying(&[]).wait_for("sys/problems", |it| ids(it).contains(&"no_leader".into()));
-    assert!(!ids(&list).contains(&"safeguards_off".into()), "{list}");
-    let unchecked = list["data"]["unchecked"].as_array().unwrap();
-    let silent = unchecked.iter().filter(|it| it["reason"] == "it does not respond");
-    assert_eq!((silent.count(), unchecked.len()), (2, 3), "{list}");
     wait_until("the gauge", || gauge(&voters.nodes[survivor], "no_leader", "critical") == Some(1));
+    // The node cannot know whether the majority has revoked the token.
+    assert_eq!(api.request("GET", "sys/problems", Value::Null).0, 503);
     assert_eq!(Doctor::new(&api).wait_for("no_leader").node, voters.nodes[survivor].name);
-    for other in [unprivileged, api.with_token("unknown")] {
-        assert_eq!(other.request("GET", "sys/problems", Value::Null).0, 403);
-    }
     voters.nodes[leader].start().unwrap();
     Doctor::new(&api).wait_for("safeguards_off");
 }

@@ -208,6 +208,7 @@ const KINDS: &[(&str, Treatment)] = &[
     ("policies", Handled),
     ("policies-on-logins", INDEX),
     ("policy-history", INDEX),
+    ("problem-dismissals", Ignored("losing one only shows its problem again")),
     ("quota-changes", INDEX),
     ("quota-options", Handled),
     ("quota-tokens", INDEX),

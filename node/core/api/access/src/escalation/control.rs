@@ -1,7 +1,9 @@
 //! Selects the routes that control access, by their declarations.
 
+use conclave_kernel::identity::{GROUP_ALIASES, GroupRecord};
 use conclave_kernel::mounts::MountRecord;
-use conclave_kernel::{Kernel, Operation};
+use conclave_kernel::namespaces::NamespaceRecord;
+use conclave_kernel::{Error, Kernel, Operation};
 use conclave_mount::effects::{Action, CredentialKind};
 use conclave_mount::{Kind, Purpose};
 use conclave_policy::MergedRule;
@@ -11,6 +13,7 @@ use super::Method;
 use crate::declared::Declared;
 use crate::directory::{GROUP_NAMES, POLICIES};
 use crate::pattern::intersect;
+use crate::reader::Reader;
 use crate::roles::{Layout, TOKEN_ROLES};
 
 /// A route with which a subject could obtain access.
@@ -40,6 +43,8 @@ pub(super) enum Key {
     Name,
     Id,
     AliasId,
+    /// The path below `auth/` of the mount that sets an external group's members.
+    AuthMount,
 }
 
 impl Key {
@@ -48,7 +53,28 @@ impl Key {
             Self::Name => name.to_owned(),
             Self::Id => id.to_owned(),
             Self::AliasId => alias_id.to_owned(),
+            Self::AuthMount => String::new(),
         }
+    }
+
+    /// Returns the parameter with which a deletion ends the memberships in `group`; empty if there
+    /// is none.
+    pub(super) fn of_group(
+        self,
+        reader: &mut Reader<'_>,
+        namespace: &NamespaceRecord,
+        group: &GroupRecord,
+    ) -> Result<String, Error> {
+        if self != Self::AuthMount || group.alias_id.is_empty() {
+            return Ok(self.select(&group.name, &group.id, &group.alias_id));
+        }
+        let kernel = reader.kernel;
+        kernel.in_namespace(&mut reader.tx, namespace.id()?, |tx| {
+            let (alias, mounts) = (GROUP_ALIASES.load(tx, &group.alias_id)?, kernel.mounts.at(tx)?);
+            let mount = alias.and_then(|alias| mounts.by_accessor(&alias.accessor));
+            let name = mount.and_then(|(path, _)| path.strip_prefix("auth/")?.strip_suffix('/'));
+            Ok(name.unwrap_or_default().to_owned())
+        })
     }
 }
 
@@ -160,6 +186,7 @@ fn system_method(it: &Declared) -> Option<(Method, Names)> {
             POLICIES => Some((Method::DeletePolicy, Own(Key::Name))),
             _ if is("identity/entity") => Some((Method::DeleteEntity, Own(key))),
             _ if is("identity/group") => Some((Method::DeleteGroup, Own(key))),
+            "sys/auth/" => Some((Method::DeleteGroup, Own(Key::AuthMount))),
             _ => None,
         };
     }

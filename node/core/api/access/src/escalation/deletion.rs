@@ -47,7 +47,7 @@ impl<'a> Deletions<'a> {
             reader.step().await?;
             for (control, _) in home.matches(rule, "") {
                 let Names::Own(key) = control.names else { continue };
-                for (target, name) in this.targets(control.method, key)? {
+                for (target, name) in this.targets(reader, home, control.method, key)? {
                     let paths = vec![control.path_to(&name)];
                     if let Some(grant) = home.best(reader, actor, control, paths).await? {
                         grant.keep_if_best(&mut this.allowed, target, &mut this.memory)?;
@@ -123,7 +123,7 @@ impl<'a> Deletions<'a> {
 
     /// Returns the subject's policies, groups or entity that `method` could delete, each with the
     /// name or ID that `key` selects for the request's path.
-    fn targets(&self, method: Method, key: Key) -> Result<Vec<(Target, String)>, Error> {
+    fn targets(&self, reader: &mut Reader<'_>, home: &AdminPaths, method: Method, key: Key) -> Result<Vec<(Target, String)>, Error> {
         let (subject, mut targets) = (self.subject, Vec::new());
         match (method, &subject.entity, subject.role.as_ref().and_then(|it| it.alias.as_ref())) {
             (Method::DeletePolicy, ..) => {
@@ -136,9 +136,8 @@ impl<'a> Deletions<'a> {
             }
             (Method::DeleteGroup, ..) => {
                 for index in self.groups.reachable(&subject.groups, |_| true) {
-                    let it = &self.groups.records[index];
-                    targets
-                        .push((Target::Group(index), key.select(&it.name, &it.id, &it.alias_id)));
+                    let name = key.of_group(reader, &home.namespace, &self.groups.records[index])?;
+                    targets.push((Target::Group(index), name));
                 }
             }
             (Method::DeleteEntity, Some(entity), Some(alias)) => {

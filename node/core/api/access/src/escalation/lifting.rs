@@ -106,7 +106,8 @@ impl AdminPaths {
                 let find = |tx: &mut Transaction| groups_with(tx, owner, &obstacles);
                 let groups =
                     reader.kernel.in_namespace(&mut reader.tx, self.namespace.id()?, find)?;
-                groups.iter().map(|it| key.select(&it.name, &it.id, &it.alias_id)).collect()
+                let names = groups.iter().map(|it| key.of_group(reader, &self.namespace, it));
+                names.collect::<Result<_, _>>()?
             }
             (Method::DeleteEntity, Some((entity, alias)))
                 if owner.is_disabled || !obstacles.is_subset(&owner.without_entity().policies) =>

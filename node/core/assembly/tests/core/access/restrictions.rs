@@ -124,6 +124,32 @@ fn a_user_that_deletes_its_entity_or_alias_logs_in_without_its_deny_rules() {
 }
 
 #[test]
+fn disabling_the_auth_method_of_an_external_group_lifts_its_deny_rules() {
+    let (bench, method) = (bench(), "sys/auth/gate");
+    bench.write_policy("fence", &rule("secret/data/app", "deny"));
+    let group = json!({"name": "fenced", "type": "external", "policies": "fence"});
+    let alias = |name: &str, id: &str| json!({"name": name, "mount_accessor": bench.auth_accessor("gate"), "canonical_id": id});
+    bench.create("identity/group-alias", &alias("fenced", &bench.create("identity/group", &group)));
+    let ada = user(&bench, "ada", "reader");
+    bench.create("identity/entity-alias", &alias("ada", &entity_id(&ada)));
+    bench.log_in("ada", &json!({"groups": ["fenced"]}));
+    assert!(!reads(&bench, &ada));
+
+    let password = "auth/userpass/users/ada/password";
+    let auth = holder(&bench, &(rule(password, "update") + &rule("sys/auth/side", "delete sudo")));
+    assert_eq!(ways(&bench, &auth), "");
+    bench.write_policy("held", &(rule(password, "update") + &rule(method, "delete sudo")));
+    assert_eq!(ways(&bench, &auth), format!("delete_group {method}"));
+    bench.write_policy("reader", &(rule("secret/data/app", "read") + &rule(method, "delete sudo")));
+    assert_eq!(ways(&bench, &ada), format!("delete_group {method}"));
+
+    delete(&bench, &auth, method);
+    bench.maintain(4);
+    bench.post_as(&client_token(&auth), password, &json!({"password": "second"})).unwrap();
+    assert!(reads(&bench, &log_in(&bench, "ada", "second")));
+}
+
+#[test]
 fn a_child_token_escapes_by_changing_the_policy_of_its_creator() {
     let (bench, path) = (bench(), "sys/policy/fence");
     for (operation, method) in

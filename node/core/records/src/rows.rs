@@ -35,6 +35,7 @@
 //! cluster-secrets/<name>        a secret of the cluster itself
 //! tokens/<hash>       flat      a token, under the keyed hash of its text
 //! accessors/<hash>    flat      the hash of an accessor's token
+//! token-periods/<hash>  flat    when an entity had tokens that are now deleted
 //! token-tidy                    a requested token sweep
 //! rotation                      the automatic key rotation settings
 //! join-tokens/<id>    flat      a join token that was not used yet

@@ -1,5 +1,6 @@
 //! Commits this node's access history in the background, and compacts the history on the leader.
 
+use std::io::Write;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -57,11 +58,16 @@ impl HistoryWriter {
     async fn run_while_unsealed(&self) {
         let Phase::Unsealed(running, core) = self.base.phase() else { return };
         let link = self.link(&running, &core);
+        // Without the file, the gap of a crash only starts earlier.
+        if let Ok(idle) = std::fs::read(self.base.config.storage.path.join(IDLE_FILE)) {
+            core.history().resume(&idle).await;
+        }
         tokio::select! {
             biased;
             () = self.base.wait_for_phase(|phase| !phase.has_core(&core)) => {}
             () = self.keep_flushing(link) => {}
             () = self.keep_compacting(link) => {}
+            () = self.keep_noting_idleness(&core) => {}
         }
         match self.base.phase() {
             // A sealed leader accepts no commands, so trying would only keep its keys in memory.
@@ -80,6 +86,26 @@ impl HistoryWriter {
                 tracing::debug!(%error, "the access history was not committed");
             }
             pause(&*self.base.ports.clock, POLL).await;
+        }
+    }
+
+    /// Keeps in a file how long the node has had nothing to send. The file is not synced, because
+    /// an older content is still true.
+    async fn keep_noting_idleness(&self, core: &Core) {
+        loop {
+            pause(&*self.base.ports.clock, IDLE_POLL).await;
+            let Some(idle) = core.history().idle() else { continue };
+            let path = self.base.config.storage.path.join(IDLE_FILE);
+            let write = move || {
+                let mut options = std::fs::OpenOptions::new();
+                options.write(true).create(true).truncate(true);
+                #[cfg(unix)]
+                std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
+                options.open(path)?.write_all(&idle)
+            };
+            if let Ok(Err(error)) = tokio::task::spawn_blocking(write).await {
+                tracing::debug!(%error, "cannot write {IDLE_FILE}");
+            }
         }
     }
 
@@ -136,6 +162,8 @@ async fn run_while_progressing(
 }
 
 const POLL: Duration = Duration::from_millis(100);
+const IDLE_POLL: Duration = Duration::from_secs(2);
+const IDLE_FILE: &str = "history-idle";
 const COMPACTION_POLL: Duration = Duration::from_secs(1);
 /// Short, because a sealed node's keys stay in memory meanwhile.
 const LAST_WAIT_MAX: Duration = Duration::from_secs(1);

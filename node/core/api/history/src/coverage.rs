@@ -7,17 +7,22 @@ use std::collections::BTreeMap;
 
 use conclave_barrier::{Owner, Path, Transaction};
 use conclave_kernel::internal::clock::SetBacks;
+use conclave_kernel::tokens::periods::Period;
 use conclave_kernel::wall_time::WallTime;
 use conclave_kernel::{Error, Kernel, rows};
 use conclave_routes::history;
 use prost::Message;
 use serde::Serialize;
 
-use crate::record::Batch;
+use crate::record::{Batch, Idle};
 use crate::{journal, origins};
 
 /// The maximum number of stored gaps. Older gaps are merged to make room for new ones.
 pub const GAPS_MAX: usize = 256;
+
+/// The feature level from which every leader stores the periods of tokens, and the time of a
+/// namespace's first batch token.
+pub(crate) const PERIODS_LEVEL: u32 = 7;
 
 /// The cluster's runs. Tags are never reused.
 #[derive(Clone, PartialEq, Message)]
@@ -33,6 +38,10 @@ pub struct Runs {
     /// Since when origins are known to be stored; 0 before that.
     #[prost(uint64, tag = "4")]
     pub origins_ms: u64,
+    /// Since when the periods of tokens and each namespace's first batch token are known to be
+    /// stored; 0 before that.
+    #[prost(uint64, tag = "5")]
+    pub periods_ms: u64,
 }
 
 /// The state of a run after its latest [`Batch`].
@@ -47,6 +56,19 @@ pub struct Run {
     pub complete_ms: u64,
     #[prost(bool, tag = "4")]
     pub is_closed: bool,
+    /// When the leader accepted that batch; 0 if that is unknown.
+    #[prost(uint64, tag = "5")]
+    pub accepted_ms: u64,
+}
+
+impl Run {
+    /// Counts the time in which the node had nothing to send after its latest batch as complete.
+    fn extend(&mut self, idle: Idle, now_ms: u64) {
+        if (idle.run, idle.sequence) == (self.id, self.sequence) && self.accepted_ms > 0 {
+            let idle_until_ms = self.accepted_ms.saturating_add(idle.duration_ms).min(now_ms);
+            self.complete_ms = self.complete_ms.max(idle_until_ms);
+        }
+    }
 }
 
 impl Runs {
@@ -54,8 +76,8 @@ impl Runs {
         Ok(rows::read(tx, &row("runs"))?.unwrap_or_default())
     }
 
-    /// Stores `now_ms` as the time since which credentials' origins are recorded, if the feature
-    /// level allows them and no such time is stored yet.
+    /// Stores `now_ms` as the time since which credentials' origins and tokens' periods are
+    /// recorded, if the feature level allows them and no such time is stored yet.
     pub(crate) fn with_origins(
         mut self,
         kernel: &Kernel,
@@ -64,6 +86,10 @@ impl Runs {
     ) -> Result<Self, Error> {
         if self.origins_ms == 0 && origins::are_stored(kernel) {
             self.origins_ms = now_ms;
+            rows::write(tx, &row("runs"), &self)?;
+        }
+        if self.periods_ms == 0 && kernel.operator.feature_level() >= PERIODS_LEVEL {
+            self.periods_ms = now_ms;
             rows::write(tx, &row("runs"), &self)?;
         }
         Ok(self)
@@ -89,12 +115,16 @@ impl Runs {
             let from_ms = runs.values().map(|run| run.complete_ms).min().unwrap_or(self.since_ms);
             Gap::new(Reason::Restore, "", from_ms, now_ms).store(tx)?;
         } else if known.is_none() {
+            if let Some((run, idle)) = self.by_node.get_mut(node).zip(batch.previous) {
+                run.extend(idle, now_ms);
+            }
             self.end(tx, node, now_ms)?;
         }
         self.epoch = tx.view().epoch();
         let complete_ms = batch.complete_ms.max(known.map_or(self.since_ms, |run| run.complete_ms));
         let Batch { run: id, sequence, is_last: is_closed, .. } = *batch;
-        self.by_node.insert(node.to_owned(), Run { id, sequence, complete_ms, is_closed });
+        let run = Run { id, sequence, complete_ms, is_closed, accepted_ms: now_ms };
+        self.by_node.insert(node.to_owned(), run);
         rows::write(tx, &row("runs"), &self).map(|()| true)
     }
 
@@ -113,8 +143,11 @@ impl Runs {
         if correct(gaps.all.iter_mut().flat_map(|it| [&mut it.from_ms, &mut it.to_ms]).collect()) {
             rows::write(tx, &row("gaps"), &gaps)?;
         }
-        let runs = self.by_node.values_mut().map(|run| &mut run.complete_ms);
-        if correct(runs.chain([&mut self.since_ms, &mut self.origins_ms]).collect()) {
+        let runs =
+            self.by_node.values_mut().flat_map(|run| [&mut run.complete_ms, &mut run.accepted_ms]);
+        if correct(
+            runs.chain([&mut self.since_ms, &mut self.origins_ms, &mut self.periods_ms]).collect(),
+        ) {
             rows::write(tx, &row("runs"), &self)?;
         }
         Ok(self)
@@ -224,6 +257,15 @@ impl Gap {
     #[doc(hidden)]
     pub fn only_in(self, namespace: &[u8]) -> Self {
         Self { namespace: namespace.to_vec(), ..self }
+    }
+
+    /// Returns whether a node may have lost its last records in it.
+    pub(crate) fn is_of_node(&self) -> bool {
+        matches!(self.reason(), Reason::Crash | Reason::Unreachable)
+    }
+
+    pub(crate) fn overlaps(&self, period: &Period) -> bool {
+        *period.start() <= self.to_ms && self.from_ms <= *period.end()
     }
 
     pub(crate) fn store(self, tx: &mut Transaction) -> Result<(), Error> {

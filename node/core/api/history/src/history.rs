@@ -11,6 +11,7 @@ use conclave_barrier::{NamespaceId, Transaction};
 use conclave_kernel::cleanup::Round;
 use conclave_kernel::internal::clock;
 use conclave_kernel::observer::{HashedToken, Observed, Observer};
+use conclave_kernel::tokens::periods;
 use conclave_kernel::transaction::{self, update};
 use conclave_kernel::{Error, ErrorCode, Kernel, errors, rows, trash};
 use futures::lock::Mutex;
@@ -22,7 +23,7 @@ use crate::config::{Config, FEATURE, FEATURE_LEVEL};
 use crate::coverage::{Gap, Reason, Runs};
 use crate::journal::{self, Head, PURGED, yield_now};
 use crate::leak::Sweep;
-use crate::record::{Batch, Part, SEGMENT_BYTES, Span};
+use crate::record::{Batch, Idle, Part, SEGMENT_BYTES, Span};
 use crate::recorder::{Recorder, Sink};
 
 /// When [`History::flush`] sends.
@@ -61,6 +62,10 @@ struct Outbox {
     epoch: u64,
     /// The time of the last attempt, on the monotonic clock.
     tried: Option<Duration>,
+    /// When the leader acknowledged the latest batch, on the monotonic clock.
+    acknowledged: Option<Duration>,
+    /// How the node's previous run ended.
+    previous: Option<Idle>,
 }
 
 #[derive(Default)]
@@ -131,7 +136,27 @@ impl History {
             outbox.epoch = epoch;
             outbox.fill(self.buffer.take(), stamped_ms, is_last);
         }
-        outbox.send(&send).await
+        outbox.send(&send).await?;
+        outbox.acknowledged = Some(kernel.ports.clock.monotonic());
+        Ok(())
+    }
+
+    /// Returns how long this node has had nothing to send, or `None` if it has something. The node
+    /// passes the latest result to [`Self::resume`] after a crash, which shortens the gap.
+    #[doc(hidden)]
+    pub fn idle(&self) -> Option<Vec<u8>> {
+        let now = self.kernel().ok()?.ports.clock.monotonic();
+        let outbox = self.outbox.try_lock()?;
+        let duration = now.checked_sub(outbox.acknowledged? + IN_FLIGHT)?;
+        let (run, sequence) = (outbox.run, outbox.sequence);
+        let idle = Idle { run, sequence, duration_ms: duration.as_millis().try_into().ok()? };
+        (outbox.batches.is_empty() && self.buffer.bytes() == 0).then(|| idle.encode_to_vec())
+    }
+
+    /// Takes the previous run's last result of [`Self::idle`]. It ignores any other bytes.
+    #[doc(hidden)]
+    pub async fn resume(&self, idle: &[u8]) {
+        self.outbox.lock().await.previous = Idle::decode(idle).ok();
     }
 
     /// Commits a batch of the member `node`, unless it was committed before. Runs on the leader.
@@ -205,6 +230,9 @@ impl History {
                 done => round.after(done)?,
             }
             yield_now().await;
+        }
+        if thorough {
+            round.after(prune_periods(&kernel).await)?;
         }
         round.end()
     }
@@ -317,7 +345,12 @@ impl Outbox {
 
     fn push(&mut self, batch: Batch) {
         self.sequence += 1;
-        let batch = Batch { run: self.run, sequence: self.sequence, ..batch };
+        let batch = Batch {
+            run: self.run,
+            sequence: self.sequence,
+            previous: self.previous.take(),
+            ..batch
+        };
         self.batches.push_back(batch.encode_to_vec().into());
     }
 
@@ -384,6 +417,19 @@ fn append_part(
     Ok(Some(head))
 }
 
+/// Deletes the periods of tokens that no gap overlaps, and that no crash can still turn into one.
+async fn prune_periods(kernel: &Kernel) -> Result<(), Error> {
+    let gaps = {
+        let tx = &mut kernel.transaction();
+        let runs = Runs::load(tx)?;
+        let mut gaps = runs.gaps(tx, &[], u64::MAX)?;
+        // This covers the runs that start from now on.
+        gaps.push(Gap::new(Reason::Crash, "", tx.view().stamped_ms(), u64::MAX));
+        gaps
+    };
+    periods::prune(&kernel.barrier, |period| gaps.iter().any(|gap| gap.overlaps(period))).await
+}
+
 fn malformed() -> Error {
     Error::invalid("a batch of access history cannot be read; upgrade this node")
 }
@@ -393,3 +439,5 @@ const PARTS_MAX: usize = 64;
 /// The journal size above which new batches are dropped, unless the configured size is larger.
 const BACKLOG_BYTES: u64 = 16 << 20;
 const VISIT_INTERVAL: Duration = Duration::from_mins(10);
+/// The time before a crash in which a request may have begun without being recorded yet.
+const IN_FLIGHT: Duration = Duration::from_secs(2);

@@ -6,6 +6,7 @@
 //! journal/<number>           the batches since then, and earlier ones that it kept unchanged
 //! inbox/<random>             a credential, or the copies of one request
 //! origins/…                  see `origins.rs`
+//! first-batch-token          when the namespace first issued a batch token
 //! purged                     when a child namespace was last erased
 //! ```
 //!
@@ -26,6 +27,7 @@ use crate::record::{ENTRY_BYTES, SEGMENT_BYTES, Segment};
 pub(crate) const BASE: &str = "base";
 pub(crate) const JOURNAL: &str = "journal";
 pub(crate) const INBOX: &str = "inbox";
+pub(crate) const FIRST_BATCH_TOKEN: &str = "first-batch-token";
 pub(crate) const PURGED: &str = "purged";
 
 /// Added to a journal row's size, so that many small rows also cause a compaction.

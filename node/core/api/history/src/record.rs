@@ -461,6 +461,22 @@ pub struct Batch {
     pub is_last: bool,
     #[prost(message, repeated, tag = "5")]
     pub parts: Vec<Part>,
+    /// In a run's first batch: how the node's previous run ended.
+    #[prost(message, optional, tag = "6")]
+    pub previous: Option<Idle>,
+}
+
+/// How long a node had nothing to send after a batch. The node keeps it in a file, so that an idle
+/// cluster writes no log entries. Tags are never reused.
+#[derive(Clone, Copy, PartialEq, Message)]
+#[doc(hidden)]
+pub struct Idle {
+    #[prost(fixed64, tag = "1")]
+    pub run: u64,
+    #[prost(fixed64, tag = "2")]
+    pub sequence: u64,
+    #[prost(fixed64, tag = "3")]
+    pub duration_ms: u64,
 }
 
 /// One namespace's part of a batch.

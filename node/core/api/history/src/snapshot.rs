@@ -8,13 +8,14 @@ use conclave_barrier::{NamespaceId, Transaction};
 use conclave_budget::Charge;
 use conclave_kernel::internal::clock::{self, SetBacks};
 use conclave_kernel::mounts::MountRecord;
+use conclave_kernel::tokens::periods::Period;
 use conclave_kernel::wall_time::WallTime;
-use conclave_kernel::{Error, Kernel, transaction};
+use conclave_kernel::{Error, Kernel, rows, transaction};
 
 use crate::config::{Config, FEATURE_LEVEL};
 use crate::coverage::{Gap, Reason, Runs, Window};
 use crate::history::History;
-use crate::journal::{Head, Segments};
+use crate::journal::{self, FIRST_BATCH_TOKEN, Head, Segments};
 use crate::record::{Object, weight};
 
 /// Reads the history. Opening it first commits the pending records of every reachable node.
@@ -51,8 +52,10 @@ impl<'a> Reader<'a> {
         let (config, runs, head) = (Config::load(tx)?, Runs::load(tx)?, Head::load(tx)?);
         let is_recording = config.enabled && history_of(kernel).is_some() && runs.since_ms > 0;
         let mut memory = report.part(0)?;
-        let expired_ms =
-            SetBacks::load(tx.view().as_ref())?.event(head.expired_ms, wall.cluster_ms);
+        let set_backs = SetBacks::load(tx.view().as_ref())?;
+        let expired_ms = set_backs.event(head.expired_ms, wall.cluster_ms);
+        let set_back_ms = set_backs.steps.last().map_or(0, |step| step.to_ms);
+        let first_batch_ms: Option<u64> = rows::read(tx, &journal::path(&[FIRST_BATCH_TOKEN]))?;
         let oldest_ms =
             clock::erasure_ms_at(tx, wall.cluster_ms)?.saturating_sub(config.retention_ms);
         Ok(Snapshot {
@@ -66,6 +69,8 @@ impl<'a> Reader<'a> {
                 .then(|| Gap::new(Reason::Disabled, "", config.stopped_ms, config.resumed_ms)),
             started_ms: is_recording.then(|| runs.since_ms.max(config.resumed_ms)),
             expired_ms: expired_ms.max(oldest_ms),
+            periods_ms: (runs.periods_ms > 0).then(|| runs.periods_ms.max(set_back_ms)),
+            batch_tokens: first_batch_ms.map(|ms| if set_back_ms > 0 { 0 } else { ms }..=u64::MAX),
             head,
             wall,
         })
@@ -106,11 +111,35 @@ pub(crate) struct Snapshot {
     pub(crate) started_ms: Option<u64>,
     /// The time before which records have expired, even if no compaction has removed them yet.
     pub(crate) expired_ms: u64,
+    /// Since when the periods of tokens are stored, and their dates are right.
+    periods_ms: Option<u64>,
+    /// When the namespace may have issued batch tokens.
+    batch_tokens: Option<Period>,
     gaps: Vec<Gap>,
     wall: WallTime,
 }
 
 impl Snapshot {
+    /// Returns whether a node's crash or absence may have lost records since `since_ms`.
+    pub(crate) fn has_gap_of_node(&self, since_ms: u64) -> bool {
+        self.gaps.iter().any(|gap| gap.is_of_node() && gap.to_ms >= since_ms)
+    }
+
+    /// Forgets the gaps of nodes that overlap none of the `periods` in which the subject of a query
+    /// could send requests. A gap stays if it may hide a batch token, which is not stored.
+    pub(crate) fn keep_gaps_during(&mut self, periods: &[Period]) {
+        self.gaps.retain(|gap| {
+            !gap.is_of_node()
+                || self.periods_ms.is_none_or(|ms| gap.from_ms < ms)
+                || periods.iter().chain(&self.batch_tokens).any(|period| gap.overlaps(period))
+        });
+    }
+
+    /// Returns when the namespace may have issued batch tokens.
+    pub(crate) fn batch_tokens(&self) -> Option<Period> {
+        self.batch_tokens.clone()
+    }
+
     /// Returns the window of a query from `since_ms`. The time up to `evicted_ms` is a gap, because
     /// the size limit removed its records.
     pub(crate) fn window(&self, since_ms: u64, evicted_ms: u64) -> Window {

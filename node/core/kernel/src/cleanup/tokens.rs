@@ -20,7 +20,8 @@ use crate::tokens::{self, TokenRecord, is_valid};
 use crate::transaction::{self, update};
 use crate::{Error, Kernel, errors, mounts, rows, trash};
 
-/// Tokens examined per log entry. Each can cause two deletions: its record and its accessor.
+/// Tokens examined per log entry. Each can cause two deletions, of its record and its accessor, and
+/// one write of its entity's periods.
 const BATCH_NAMES: usize = 128;
 
 /// A pass takes one more batch per step for each this many rows that it has removed. At one batch

@@ -21,6 +21,8 @@ mod create;
 pub mod discarded;
 mod envelope;
 pub mod import;
+#[doc(hidden)]
+pub mod periods;
 mod record;
 mod role;
 pub mod stateless;

@@ -7,7 +7,7 @@ use conclave_barrier::{Barrier, HashPurpose, Path, Transaction};
 use super::authenticate::is_valid;
 use super::record::{AccessorRecord, TokenRecord};
 use super::role::RoleRecord;
-use super::{TEXT_BYTES_MAX, batch, envelope, wrapping_jwt};
+use super::{TEXT_BYTES_MAX, batch, envelope, periods, wrapping_jwt};
 use crate::transaction::{READ_BATCH, read_each};
 use crate::{Error, errors, expiration, rows};
 
@@ -85,6 +85,7 @@ pub fn delete(
     record: &TokenRecord,
 ) -> Result<(), Error> {
     expiration::revoke_leases_of(tx, hash)?;
+    periods::add(barrier, tx, record)?;
     tx.delete(&accessor_row(barrier, &record.accessor))
         .and_then(|()| tx.delete(&rows::token(hash)))
         .map_err(errors::from_barrier)
@@ -98,6 +99,7 @@ pub fn revoke_alone(
     record: TokenRecord,
 ) -> Result<(), Error> {
     expiration::revoke_leases_of(tx, hash)?;
+    periods::add(barrier, tx, &record)?;
     tx.delete(&accessor_row(barrier, &record.accessor)).map_err(errors::from_barrier)?;
     let record = TokenRecord { revoked_alone: true, parent: Vec::new(), ..record };
     put(tx, hash, &record)

@@ -123,7 +123,13 @@ impl<'a> Deletions<'a> {
 
     /// Returns the subject's policies, groups or entity that `method` could delete, each with the
     /// name or ID that `key` selects for the request's path.
-    fn targets(&self, reader: &mut Reader<'_>, home: &AdminPaths, method: Method, key: Key) -> Result<Vec<(Target, String)>, Error> {
+    fn targets(
+        &self,
+        reader: &mut Reader<'_>,
+        home: &AdminPaths,
+        method: Method,
+        key: Key,
+    ) -> Result<Vec<(Target, String)>, Error> {
         let (subject, mut targets) = (self.subject, Vec::new());
         match (method, &subject.entity, subject.role.as_ref().and_then(|it| it.alias.as_ref())) {
             (Method::DeletePolicy, ..) => {
@@ -136,7 +142,8 @@ impl<'a> Deletions<'a> {
             }
             (Method::DeleteGroup, ..) => {
                 for index in self.groups.reachable(&subject.groups, |_| true) {
-                    let name = key.of_group(reader, &home.namespace, &self.groups.records[index])?;
+                    let name =
+                        key.of_group(reader, &home.namespace, &self.groups.records[index])?;
                     targets.push((Target::Group(index), name));
                 }
             }

@@ -5,6 +5,7 @@
 
 mod credentials;
 mod entity_tokens;
+mod presence;
 mod report;
 mod scope;
 mod search;

@@ -18,6 +18,7 @@ use conclave_routes::leaks::{Reason, Status};
 use conclave_sync_state::Author;
 
 use super::credentials::{self, Found};
+use super::presence::Presence;
 use super::scope::Scope;
 use super::subject::Subject;
 use super::syncs;
@@ -46,6 +47,7 @@ pub(super) struct Trace<'a, 'b> {
     pub(super) kernel: &'a Kernel,
     pub(super) call: &'a Call<'a>,
     pub(super) namespaces: Vec<Arc<NamespaceRecord>>,
+    presence: Presence,
     /// The number of namespaces that were searched or skipped.
     done: usize,
     /// Whether a certificate was found that may have logged in to a namespace before its own.
@@ -105,6 +107,7 @@ impl<'a, 'b> Trace<'a, 'b> {
             kernel,
             call,
             namespaces,
+            presence: Presence::default(),
             done: 0,
             is_outdated: false,
         })
@@ -200,6 +203,7 @@ impl<'a, 'b> Trace<'a, 'b> {
             yield_now().await;
         }
         credentials.retain(|it| it.record.kind() != Kind::RoleId || it.status != Status::Ended);
+        self.presence.narrow(&scope, self.subject, &credentials, &mut snapshot).await?;
         let evicted = snapshot.head.evicted;
         let evicted_ms = evicted.uses_ms.max(evicted.changes_ms).max(evicted.credentials_ms);
         let window = snapshot.window(needed_ms, evicted_ms);

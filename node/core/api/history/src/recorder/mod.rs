@@ -12,12 +12,13 @@ use conclave_kernel::mounts::MountRecord;
 use conclave_kernel::observer::{HashedToken, Observed};
 use conclave_kernel::system_route::is_system_path;
 use conclave_kernel::tokens::TokenRecord;
-use conclave_kernel::{Error, Kernel, transaction};
+use conclave_kernel::{Error, Kernel, rows, transaction};
 use conclave_mount::effects::{self, CredentialKind, Detail, Effects};
 use conclave_mount::pattern;
 use prost::Message;
 
 use crate::buffer::{Buffer, Key};
+use crate::coverage::PERIODS_LEVEL;
 use crate::fingerprint::{self, Format};
 use crate::record::{
     Access, Action, Activity, Actor, Credential, Entry, Kind, Object, Segment, Span,
@@ -145,6 +146,9 @@ impl Recorder<'_> {
             return Ok(false);
         }
         let credentials = recorder.issued(tx)?;
+        if credentials.iter().any(|it| it.kind() == Kind::BatchToken) {
+            recorder.store_first_batch_token(tx)?;
+        }
         recorder.store(credentials, tx)?;
         recorder.store_copies(tx)?;
         Ok(!tx.is_empty())
@@ -290,6 +294,19 @@ impl Recorder<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Stores the time of the namespace's first batch token. Until then, no crash can hide one.
+    fn store_first_batch_token(&self, tx: &mut Transaction) -> Result<(), Error> {
+        let (kernel, row) = (&self.sink.kernel, journal::path(&[journal::FIRST_BATCH_TOKEN]));
+        if kernel.operator.feature_level() < PERIODS_LEVEL
+            || rows::read::<u64>(&mut transaction::aside(&kernel.barrier, tx), &row)?.is_some()
+        {
+            return Ok(());
+        }
+        // The read fails the commit if another request is first.
+        rows::read::<u64>(tx, &row)?;
+        rows::write(tx, &row, &self.seen.now_ms)
     }
 
     /// Records each secret that the request copied, as a write that names the original secret, so

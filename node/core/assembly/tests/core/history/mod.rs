@@ -1,5 +1,6 @@
 //! The access history on a whole core, with real engines.
 
+mod crashes;
 mod leaks;
 mod links;
 mod namespaces;

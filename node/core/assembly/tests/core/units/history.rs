@@ -40,13 +40,20 @@ fn golden_layout_of_the_journal() {
 
 #[test]
 fn golden_layouts_of_runs_and_gaps() {
-    let run = Run { id: 1, sequence: 2, complete_ms: 3, is_closed: true };
-    let runs =
-        Runs { since_ms: 4, epoch: 5, by_node: [("n".to_owned(), run)].into(), origins_ms: 6 };
+    let run = Run { id: 1, sequence: 2, complete_ms: 3, is_closed: true, accepted_ms: 0 };
+    let runs = Runs {
+        since_ms: 4,
+        epoch: 5,
+        by_node: [("n".to_owned(), run)].into(),
+        origins_ms: 6,
+        periods_ms: 0,
+    };
     assert_eq!(
         hex::encode(runs.encode_to_vec()),
         "080410051a140a016e120f0901000000000000001002180320012006"
     );
+    assert_eq!(Run { accepted_ms: 1, ..Run::default() }.encode_to_vec(), [0x28, 1]);
+    assert_eq!(Runs { periods_ms: 1, ..Runs::default() }.encode_to_vec(), [0x28, 1]);
     let gaps = Gaps { all: vec![Gap::new(Reason::Sealed, "n", 1, 2).only_in(&[3])] };
     assert_eq!(hex::encode(gaps.encode_to_vec()), "0a0c08011002180522016e2a0103");
 }
@@ -131,7 +138,7 @@ fn golden_layouts_of_records() {
     let authors = vec![Author { time_ms: 1, ..Author::default() }];
     assert_eq!(Actor { authors, ..Actor::default() }.encode_to_vec(), [0x3a, 2, 0x28, 1]);
     let parts = vec![Part { namespace: vec![1], segment: "s".into(), span: Span::default() }];
-    let batch = Batch { run: 1, sequence: 2, complete_ms: 3, is_last: true, parts };
+    let batch = Batch { run: 1, sequence: 2, complete_ms: 3, is_last: true, parts, previous: None };
     assert_eq!(
         hex::encode(batch.encode_to_vec()),
         "0901000000000000001002180320012a080a01011201731a00"

@@ -221,6 +221,7 @@ const KINDS: &[(&str, Treatment)] = &[
     ("rotation", Handled),
     ("spent-codes", SHORT_LIVED),
     ("sync", TestedIn("sync::traces")),
+    ("token-periods", INDEX),
     ("token-roles", Handled),
     ("token-tidy", Handled),
     ("tokens", TestedIn("repair::access")),

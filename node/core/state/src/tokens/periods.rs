@@ -59,12 +59,14 @@ pub(super) fn add(
     if token.entity_id.is_empty() || token.revoked_alone {
         return Ok(());
     }
+    // A leader that is not sure of the time counts the token until it expires.
     let point = barrier.ledger().write_point();
-    let now_ms = point.map_or(tx.view().stamped_ms(), |point| transaction::now_ms(&point, tx));
+    let now_ms = point.map_or(u64::MAX, |point| transaction::now_ms(&point, tx));
     let (start_ms, end_ms) = lifetime(token, now_ms).into_inner();
     let row = row(barrier, &token.entity_id);
     let old: Periods = rows::read(tx, &row)?.unwrap_or_default();
-    let new = old.with(start_ms - start_ms % STEP_MS..=end_ms.next_multiple_of(STEP_MS));
+    let end_ms = end_ms.checked_next_multiple_of(STEP_MS).unwrap_or(u64::MAX);
+    let new = old.with(start_ms - start_ms % STEP_MS..=end_ms);
     if new == old { Ok(()) } else { rows::write(tx, &row, &new) }
 }
 

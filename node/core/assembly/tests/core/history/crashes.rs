@@ -1,5 +1,7 @@
 //! Whose reports a crash makes incomplete.
 
+use std::sync::atomic::Ordering;
+
 use super::leaks::report;
 use super::*;
 
@@ -54,6 +56,7 @@ fn sweep(bench: &Bench) {
 #[test]
 fn a_crash_concerns_only_those_who_had_a_token_in_its_last_seconds() {
     let bench = bench();
+    bench.ledger.leads.store(true, Ordering::Relaxed);
     let node = start(&bench, None);
     let hour = || json!({"token_ttl": "1h", "token_policies": "all"});
     let [expired, renewed, maker] =
@@ -74,6 +77,17 @@ fn a_crash_concerns_only_those_who_had_a_token_in_its_last_seconds() {
         bench.wait_ms(24 * HOUR_MS);
         sweep(&bench);
     }
+}
+
+#[test]
+fn a_token_that_was_revoked_at_an_unknown_time_counts_until_it_expires() {
+    let bench = bench();
+    let node = start(&bench, None);
+    let session = sign_in(&bench, "ada", json!({"token_ttl": "1h"}));
+    bench.wait_ms(20_000);
+    bench.post_as(&session.token, "auth/token/revoke-self", &json!({})).unwrap();
+    crash(&bench, node);
+    assert!(has_gap(&bench, &session));
 }
 
 #[test]

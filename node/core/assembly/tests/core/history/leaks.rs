@@ -358,6 +358,8 @@ fn a_restore_is_recorded_once_it_has_succeeded() {
 fn an_orphan_batch_token_is_revoked_although_its_leader_crashed() {
     let mut bench = bench();
     let leaked = token(&bench);
+    // The namespace records when it issued its first batch token.
+    bench.create_child(&token(&bench), &json!({"type": "batch"}));
     let commits = bench.commits();
     bench.create_child(&leaked, &json!({"type": "batch"}));
     assert_eq!(bench.commits(), commits, "a child is revoked with its parent");

@@ -9,8 +9,8 @@ use conclave_audit::{
     AuthPart, FieldCache, GrantingPolicy, HeaderRules, MountPart, NamespacePart, PolicyResults,
     Record, RequestPart, ResponsePart, TokenPart, WrapPart,
 };
-use conclave_mount::effects::Action;
 use conclave_mount::Reason;
+use conclave_mount::effects::Action;
 use serde::Deserialize;
 
 use super::AuditContext;

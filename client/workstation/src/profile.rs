@@ -195,7 +195,7 @@ mod tests {
             "addresses": ["https://a:8200"], "members": ["https://b:1"], "cluster_id": "c",
             "tls": {"CACERT": "/ca"}, "namespace": "n", "token": "t", "shares_token": true,
             "sign_in": {"method": "ldap", "path": "p", "username": "u"},
-            "token_sha256": files::hash("t"),
+            "token_sha256": files::hash("t"), "ca_checked": 1,
         }}});
         let profiles: Profiles = serde_json::from_value(stored.clone()).unwrap();
         assert_eq!(serde_json::to_value(&profiles).unwrap(), stored);

@@ -337,7 +337,7 @@ fn a_replacement_cluster_does_not_shadow_the_old_backups() {
     };
     let before = files();
 
-    let new = start(&schedule(directory.path()));
+    let new = start_replacement(schedule(directory.path()));
     new.wait(1, STATUS, |status| status["last_snapshot_error"].to_string().contains("is empty"));
     assert_eq!(files(), before);
     let newest = before.last().unwrap().display();
@@ -355,7 +355,7 @@ fn the_attempt_that_wrote_a_restored_backup_is_not_in_progress() {
     let saved = start(&config).wait(1, STATUS, |status| status["last_success"] != "");
     let file = saved["last_snapshot_url"].as_str().unwrap().trim_start_matches("file://");
 
-    let new = start(&config);
+    let new = start_replacement(config);
     new.wait(1, STATUS, |status| status["last_snapshot_end"] != "");
     cli(&new, &format!("operator snapshot restore -force {file}"));
     let status = new.wait(1, STATUS, |now| {
@@ -367,6 +367,16 @@ fn the_attempt_that_wrote_a_restored_backup_is_not_in_progress() {
 
 pub(super) fn start(config: &str) -> Deployment {
     let mut nodes = Deployment::new(&[], config);
+    nodes.start(1);
+    nodes.wait(1, "sys/mounts", |_| true);
+    nodes
+}
+
+/// Adds the schedule after the first start, which would refuse a destination with backups.
+fn start_replacement(schedule: String) -> Deployment {
+    let mut nodes = start("");
+    nodes.kill(1);
+    nodes.config = schedule;
     nodes.start(1);
     nodes.wait(1, "sys/mounts", |_| true);
     nodes

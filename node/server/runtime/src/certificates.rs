@@ -3,6 +3,7 @@
 
 mod stored_cas;
 
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 
@@ -34,6 +35,8 @@ pub(crate) struct Certificates {
     auto: Option<Mutex<AutoCertificate>>,
     /// The fingerprints of erased CAs, as the last renewal read them.
     retired: Mutex<Vec<String>>,
+    /// The revision of the state that the last renewal read.
+    revision: AtomicU64,
     /// The certificate of each listener, in the order of the configuration.
     served: OnceLock<Vec<Option<Arc<PublicTls>>>>,
 }
@@ -45,8 +48,8 @@ impl Certificates {
             AutoCertificate::open(settings, directory, hosts(base), now_s(base)).map(Mutex::new)
         });
         let (base, membership) = (base.clone(), membership.clone());
-        let (auto, retired) = (auto.transpose()?, Mutex::default());
-        let this = Self { base, membership, auto, retired, served: OnceLock::new() };
+        let (auto, retired, revision) = (auto.transpose()?, Mutex::default(), AtomicU64::new(0));
+        let this = Self { base, membership, auto, retired, revision, served: OnceLock::new() };
         this.renew_now();
         Ok(Arc::new(this))
     }
@@ -121,7 +124,7 @@ impl Certificates {
             Ok(ca)
         })
         .await?;
-        self.renew_now();
+        self.publish().await;
         Ok(json!({"ca_fingerprint": ca.fingerprint, "ca_certificate": ca.pem}))
     }
 
@@ -160,8 +163,16 @@ impl Certificates {
             Ok(stored.describe())
         })
         .await?;
-        self.renew_now();
+        self.publish().await;
         Ok(state)
+    }
+
+    /// Waits until each member that responds has applied a change of the CAs, so that the caller can
+    /// fetch them from any node at once.
+    async fn publish(&self) {
+        self.renew_now();
+        let applied = self.membership.wait_until_applied(self.state_revision());
+        let _ = self.base.ports.within(PUBLISH_TIME_MAX, applied).await;
     }
 
     /// Reports a replacement of the CA that is in progress.
@@ -185,6 +196,13 @@ impl Certificates {
     /// Describes the certificate on the port of `api_addr`, or else the first, with the warnings of
     /// all listeners.
     pub(crate) fn status(&self) -> TlsStatus {
+        // The lock waits for a renewal that is in progress.
+        if self
+            .auto()
+            .is_some_and(|_held| self.revision.load(Ordering::Relaxed) != self.state_revision())
+        {
+            self.renew_now();
+        }
         let (mut status, port) = (TlsStatus::default(), self.base.config.api_addr.address().port());
         if let Some((_, tls)) = self.listeners().min_by_key(|(it, _)| it.address.port() != port) {
             status.source = tls.source().name();
@@ -220,6 +238,7 @@ impl Certificates {
 
     fn renew(&self) -> Result<(), Error> {
         let Some(mut auto) = self.auto() else { return Ok(()) };
+        self.revision.store(self.state_revision(), Ordering::Relaxed);
         let stored = self.stored_cas()?;
         if let Some(stored) = &stored {
             set_overlap(&mut auto, stored.overlap());
@@ -233,6 +252,10 @@ impl Certificates {
     fn stored_cas(&self) -> Result<Option<StoredCas>, Error> {
         let Ok(core) = self.base.core() else { return Ok(None) };
         StoredCas::load(&mut core.kernel().transaction())
+    }
+
+    fn state_revision(&self) -> u64 {
+        self.base.core().map_or(0, |core| core.kernel().transaction().view().revision())
     }
 
     fn retired(&self) -> MutexGuard<'_, Vec<String>> {
@@ -298,4 +321,5 @@ fn now_s(base: &Base) -> u64 {
 const FEATURE_LEVEL: u32 = 6;
 const DOMAINS_MAX: usize = 64;
 const RENEW_INTERVAL: Duration = Duration::from_secs(1);
+const PUBLISH_TIME_MAX: Duration = Duration::from_secs(5);
 const WATCH_INTERVAL: Duration = Duration::from_secs(3);

@@ -88,6 +88,16 @@ impl Membership {
         Ok(members.into_iter().map(|member| member.name).collect())
     }
 
+    /// Waits until every unsealed member that responds has applied `revision`.
+    pub(crate) async fn wait_until_applied(&self, revision: u64) {
+        let lags = |it: &Member| {
+            it.health.as_ref().is_some_and(|it| !it.sealed && it.applied_index < revision)
+        };
+        while self.list().await.is_ok_and(|list| list.members.iter().any(lags)) {
+            self.base.ports.clock.sleep(Duration::from_millis(20)).await;
+        }
+    }
+
     /// The API address of the oldest member. It is a stable default: it changes only when that
     /// member leaves.
     pub(crate) fn default_api_addr(&self) -> String {

@@ -116,6 +116,11 @@ fn a_sealed_member_stays_trusted_and_delays_the_finish() {
 
     first.api.with_token("").expect(403, "POST", "sys/rotate/tls-ca/stage", json!({}));
     first.api.expect(400, "POST", "sys/rotate/tls-ca/stage", json!({"domains": "https://a.org"}));
+    for step in ["stage", "undo"].repeat(3) {
+        let state = first.api.post(&format!("sys/rotate/tls-ca/{step}"), json!({}));
+        let published = second.api.send("GET", "sys/tls/ca", &Value::Null).unwrap();
+        assert_eq!(state["data"]["ca_bundle"], *published.text(), "a follower after {step}");
+    }
     let both = first.api.post("sys/rotate/tls-ca/stage", json!({}))["data"]["ca_bundle"].take();
     let saved = |node: &Node| fs::read_to_string(node.api.ca_file().unwrap()).unwrap();
     wait_until("both CAs", || both == saved(&second));
@@ -131,7 +136,7 @@ fn a_sealed_member_stays_trusted_and_delays_the_finish() {
     second.unseal(&shares);
     wait_until("the switch", || new == text(&second, "ca_fingerprint"));
     retrying.post("sys/rotate/tls-ca/finish", json!({}));
-    wait_until("the finish", || status(&second)["retired_ca_fingerprints"] == json!([old]));
+    wait_until("the finish", || status(&second)["retired_ca_fingerprints"][3] == old);
 }
 
 #[test]

@@ -54,7 +54,10 @@ async fn dismiss(cx: &mut Context<'_>, body: DismissRequest) -> Result<Data<Dism
     let mut list = visible(cx).await?;
     list.problems.retain(|problem| new.hides(problem));
     if list.problems.is_empty() {
-        return Err(Error::invalid("no listed problem has this 'id', 'subject' and 'node'"));
+        return Err(Error::invalid(
+            "no listed problem has this 'id', 'subject' and 'node'; `conclave doctor -format=json` \
+             shows them",
+        ));
     }
     let mut stored = Dismissals::load(cx.tx, now_ms)?;
     stored.entries.retain(|old| !new.includes(old));
@@ -76,9 +79,12 @@ async fn undismiss(cx: &mut Context<'_>, body: UndismissRequest) -> Result<Data<
     let mut new = old.clone();
     new.entries.retain(|it| !selector.includes(it));
     if new == old {
-        return Err(Error::invalid(
-            "no dismissal has this 'id', 'subject' and 'node'; send only 'id' to end all of them",
-        ));
+        return Err(Error::invalid(match old.entries.iter().any(|it| it.id == selector.id) {
+            true => {
+                "no dismissal has this 'id', 'subject' and 'node'; send only 'id' to end all of them"
+            }
+            false => "no dismissal has this 'id'",
+        }));
     }
     let mut list = visible(cx).await?;
     list.problems.retain(|it| old.of(it).is_some() && new.of(it).is_none());

@@ -35,10 +35,13 @@ impl Rotation {
         });
         let age_min = age_min.transpose()?;
         match (number(BYTES, 4096)?, number(FILES_MAX, 1)?) {
-            (None, Some(_)) => Err(invalid(FILES_MAX, format!("also set `{BYTES}`"))),
-            (_, None) if age_min.is_some() => {
-                Err(invalid(AGE_MIN, format!("also set `{FILES_MAX}`")))
+            (None, Some(_)) => {
+                Err(invalid(FILES_MAX, format!("set it to a number only together with `{BYTES}`")))
             }
+            (_, None) if age_min.is_some() => Err(invalid(
+                AGE_MIN,
+                format!("set it to a duration only together with `{FILES_MAX}`"),
+            )),
             (bytes, files_max) => Ok(bytes.map(|bytes| Self { bytes, files_max, age_min })),
         }
     }

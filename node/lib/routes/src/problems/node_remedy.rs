@@ -42,7 +42,8 @@ remedies! {
         "Solve the leader's other problems in this list.";
     FreeDiskSpace
         "Enlarge the node's volume, delete other files, or raise `data_bytes_max`. Deleted \
-         data frees its space only when you erase it with `conclave trash purge`.";
+         data frees its space only when you erase it with `conclave trash purge`, or by a shorter \
+         retention with `-delay=false`.";
     UseFasterDisk
         "Move other work off the node's disk, or give it a faster one.";
     RepairAuditDevice

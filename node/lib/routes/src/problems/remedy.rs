@@ -101,13 +101,14 @@ impl Remedy {
     /// The text and the command. `namespace` is the full path of the problem's namespace.
     pub fn advice(&self, namespace: &str) -> Advice {
         let (text, command) = self.text_and_command();
-        let command = match command {
-            Some(command) if !namespace.is_empty() => {
-                format!("CONCLAVE_NAMESPACE={} {command}", quoted(namespace))
-            }
-            command => command.unwrap_or_default(),
+        let prefix = match namespace {
+            "" => String::new(),
+            path => format!("CONCLAVE_NAMESPACE={} ", quoted(path)),
         };
-        Advice { text, command }
+        Advice {
+            text: text.replace("`conclave ", &format!("`{prefix}conclave ")),
+            command: command.map(|command| prefix + &command).unwrap_or_default(),
+        }
     }
 
     fn text_and_command(&self) -> (String, Option<String>) {
@@ -158,7 +159,8 @@ impl Remedy {
             ),
             Self::MakeRoom => (
                 "Enlarge the node's volume, raise `data_bytes_max`, or delete data. Deleted data \
-                 frees its space only when you erase it with `conclave trash purge`."
+                 frees its space only when you erase it with `conclave trash purge`, or by a \
+                 shorter retention with `-delay=false`."
                     .into(),
                 None,
             ),
@@ -180,5 +182,19 @@ impl Remedy {
             Self::InviteAdministrator => stored::invite_administrator(),
             Self::AutomateRenewal => stored::automate_renewal(),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn commands_in_the_text_run_in_the_namespace_of_the_problem() {
+        let remedy = Remedy::RetrySync { destination: "file/a".into() };
+        let Advice { text, command } = remedy.advice("team/");
+        assert!(text.contains("`CONCLAVE_NAMESPACE=team/ conclave sync status file/a`"), "{text}");
+        assert_eq!(command, "CONCLAVE_NAMESPACE=team/ conclave sync reconcile file/a");
+        assert!(remedy.advice("").text.contains("`conclave sync status file/a`"));
     }
 }

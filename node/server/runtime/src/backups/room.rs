@@ -29,7 +29,7 @@ struct Thinned {
     first_ms: u64,
     last_ms: u64,
     count: u64,
-    /// How much more space the volume needs.
+    /// How much more space the volume needs; 0 until that is measured.
     missing_bytes: u64,
 }
 
@@ -104,7 +104,7 @@ impl Room {
                 listing.store.delete(file).await?;
                 let name = &listing.schedule.name;
                 tracing::warn!(name, file, size_bytes, "deleted an old backup to make room");
-                self.note_deletion(name, *size_bytes);
+                self.note_deletion(name);
             }
         }
         Ok(())
@@ -136,9 +136,9 @@ impl Room {
         listings
     }
 
-    fn note_deletion(&self, schedule: &str, size_bytes: u64) {
+    fn note_deletion(&self, schedule: &str) {
         let (mut thinned, now_ms) = (self.thinned(), self.base.ports.clock.wall_ms());
-        let first = Thinned { first_ms: now_ms, missing_bytes: size_bytes, ..Thinned::default() };
+        let first = Thinned { first_ms: now_ms, ..Thinned::default() };
         let noted = thinned.entry(schedule.to_owned()).or_insert(first);
         (noted.last_ms, noted.count) = (now_ms, noted.count + 1);
     }
@@ -181,7 +181,7 @@ impl Room {
                 Remedy::AddBackupSpace { mebibytes: noted.missing_bytes.div_ceil(1 << 20) };
             Finding::new(Kind::BackupsThinned, name, detail, remedy).since(noted.first_ms)
         };
-        self.thinned().iter().map(finding).collect()
+        self.thinned().iter().filter(|(_, noted)| noted.missing_bytes > 0).map(finding).collect()
     }
 
     fn thinned(&self) -> MutexGuard<'_, BTreeMap<String, Thinned>> {

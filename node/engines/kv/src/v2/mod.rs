@@ -76,7 +76,8 @@ pub(crate) static ROUTER: LazyLock<Router> = LazyLock::new(|| {
             .does(on_secret(DELETES))
             .removes(),
         post("undelete/*path", "Restore deleted versions.", versions::undelete)
-            .does(on_secret(CHANGES)),
+            .does(on_secret(CHANGES))
+            .controls(),
         post("destroy/*path", "Permanently destroy the data of versions.", versions::destroy)
             .does(on_secret(DELETES))
             .removes(),

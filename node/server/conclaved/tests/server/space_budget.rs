@@ -52,6 +52,27 @@ fn deleting_everything_on_a_full_disk_loses_nothing_and_a_purge_frees_it() {
     api.retrying(&[503, 507]).post("sys/mounts/next", json!({"type": "kv"}));
 }
 
+#[test]
+fn a_deletion_on_a_full_disk_can_be_undone_at_once() {
+    let directory = tempfile::tempdir().unwrap();
+    let node = start(directory.path(), 64 * MIB);
+    let api = &node.api;
+    api.post("sys/config/trash", json!({"retention": "7d"}));
+    api.post("sys/mounts/kv", json!({"type": "kv-v2"}));
+    api.post("kv/data/app", json!({"data": {"key": "value"}}));
+    (0..256).find(|secret| write(&node, *secret, 0) == 507).expect("it fills");
+    for (deletion, undo, body) in [
+        ("kv/data/app", "kv/undelete/app", json!({"versions": [1]})),
+        ("kv/metadata/app", "sys/trash/restore/kv/app", json!({})),
+        ("sys/mounts/kv", "sys/trash/restore/kv", json!({})),
+    ] {
+        api.ok("DELETE", deletion, Value::Null);
+        api.expect(404, "GET", "kv/data/app", Value::Null);
+        api.post(undo, body);
+        assert_eq!(api.get("kv/data/app")["data"]["data"]["key"], "value", "{undo}");
+    }
+}
+
 /// These writers could fill the whole disk between two measurements of its free space.
 #[test]
 fn concurrent_writers_leave_the_space_that_deletions_need() {

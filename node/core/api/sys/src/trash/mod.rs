@@ -57,12 +57,15 @@ pub(crate) fn routes() -> Vec<Endpoint> {
             .does(SHOWS)
             .sudo(),
         typed(trash::RESTORE, "Restore what was deleted at a path.", restore::restore)
-            .does(CHANGES),
+            .does(CHANGES)
+            .controls(),
         typed(trash::PURGE, "Permanently erase what was deleted at a path.", purge::purge)
             .does(DELETES)
             .removes(),
         typed(trash::PREVIEW, "Preview the restore of a path.", restore::restore).does(SHOWS),
-        typed(trash::RESTORE_BY_ID, "Restore an entry by its ID.", restore::restore).does(CHANGES),
+        typed(trash::RESTORE_BY_ID, "Restore an entry by its ID.", restore::restore)
+            .does(CHANGES)
+            .controls(),
         typed(trash::PREVIEW_BY_ID, "Preview the restore of an entry by its ID.", restore::restore)
             .does(SHOWS),
         typed(trash::PURGE_BY_ID, "Permanently erase an entry by its ID.", purge::purge)

@@ -6,7 +6,7 @@ image:
   pullPolicy: IfNotPresent
   pullSecrets: []
 
-# `complete` adds scheduled backups and an audit log, each on its own volume, the safeguards and an init token.
+# `complete` adds scheduled backups and an audit log, each on its own volume, and the safeguards.
 # `minimal` has none of these. If empty, `helm install` selects `complete` for a new cluster, and an existing one keeps its profile.
 # `helm template` and Argo CD cannot tell the two apart, and select `minimal`: with them, always set this.
 profile: ""
@@ -15,7 +15,7 @@ backups:
   size: 10Gi
   # Defaults to server.storage.className, like the next.
   className: ""
-# In the profile `complete`, each node's volume for the last gigabyte of its audit log.
+# In the profile `complete`, each node's volume for its audit log, which rotates within half of it.
 audit:
   size: 2Gi
   className: ""

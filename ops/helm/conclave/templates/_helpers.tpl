@@ -107,6 +107,18 @@ only the value can say that it is one.
 {{- end -}}
 {{- end }}
 
+{{/* The size of each of the audit log's ten files: 100 MB for every 2 GiB of its volume. */}}
+{{- define "conclave.auditFileBytes" -}}
+{{- $size := (.Values.audit | default dict).size | default "2Gi" | toString -}}
+{{- $units := dict "M" 1e6 "G" 1e9 "T" 1e12 "Mi" 1048576 "Gi" 1073741824 "Ti" 1099511627776 -}}
+{{- $number := regexFind "^[0-9.]+" $size -}}
+{{- $bytes := mulf $number (get $units (trimPrefix $number $size)) -}}
+{{- if lt $bytes 1e7 -}}
+  {{- fail "audit.size must be at least 10M, with a unit such as Mi or Gi" -}}
+{{- end -}}
+{{- divf (mulf $bytes 1e8) 2147483648 | int64 -}}
+{{- end }}
+
 {{/* The nodes' `init_token_file`. It is empty where `operator init` has worked without a token. */}}
 {{- define "conclave.initTokenFile" -}}
 {{- if or .Values.initialize.enabled (eq (include "conclave.profile" .) "complete") -}}

@@ -4,6 +4,9 @@
 {{- end }}
 {{- $isComplete := eq (include "conclave.profile" .) "complete" }}
 {{- $safeguards := kindIs "invalid" .Values.initialize.safeguards | ternary $isComplete .Values.initialize.safeguards }}
+{{- if not (kindIs "bool" $safeguards) }}
+{{- fail "initialize.safeguards must be true, false or null" }}
+{{- end }}
 {{- $shares := .Values.initialize.recoveryShares | default dict }}
 {{- if and $shares.pgpKeys (not .Values.initialize.enabled) }}
 {{- fail "initialize.recoveryShares needs initialize.enabled" }}
@@ -55,7 +58,7 @@ data:
     audit "file" "local-volume" {
       options {
         file_path        = "/vault/local/audit/audit.log"
-        rotate_bytes     = 100000000
+        rotate_bytes     = {{ include "conclave.auditFileBytes" . }}
         rotate_max_files = 9
         rotate_min_age   = "7d"
       }

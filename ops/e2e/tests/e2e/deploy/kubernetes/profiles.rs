@@ -55,6 +55,20 @@ fn an_existing_release_keeps_its_volumes_and_settings_until_it_chooses_a_profile
     let by_hand = run(&mut helm("template", &chart, "--set=initialize.enabled=false"));
     assert!(!by_hand.contains("init-token") && !by_hand.contains("init_safeguards"));
     assert!(run(&mut helm("template", &chart, COMPLETE)).contains("local-backups"));
+    for (size, bytes) in [("2Gi", 100_000_000), ("0.5Gi", 25_000_000), ("100M", 4_656_612)] {
+        let rendered = run(&mut helm("template", &chart, &format!("{COMPLETE},audit.size={size}")));
+        assert!(rendered.contains(&format!("rotate_bytes     = {bytes}\n")), "{size}");
+    }
+    for (key, value) in
+        [("audit.size", "1Mi"), ("audit.size", "big"), ("initialize.safeguards", "no")]
+    {
+        let refusal =
+            helm("template", &chart, &format!("{COMPLETE},{key}={value}")).output().unwrap();
+        assert!(
+            String::from_utf8_lossy(&refusal.stderr).contains(&format!("{key} must be")),
+            "{refusal:?}"
+        );
+    }
 
     uninstall();
     claim("data-conclave-0");

@@ -184,17 +184,3 @@ impl Remedy {
         }
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn commands_in_the_text_run_in_the_namespace_of_the_problem() {
-        let remedy = Remedy::RetrySync { destination: "file/a".into() };
-        let Advice { text, command } = remedy.advice("team/");
-        assert!(text.contains("`CONCLAVE_NAMESPACE=team/ conclave sync status file/a`"), "{text}");
-        assert_eq!(command, "CONCLAVE_NAMESPACE=team/ conclave sync reconcile file/a");
-        assert!(remedy.advice("").text.contains("`conclave sync status file/a`"));
-    }
-}

@@ -129,3 +129,12 @@ fn the_findings_of_one_kind_are_bounded() {
     let rest = listed.findings.iter().find(|it| it.1.subject == "others").unwrap();
     assert_eq!((&*rest.0, &*rest.1.detail), ("", "further problems with this ID: 3"));
 }
+
+#[test]
+fn commands_in_a_remedy_run_in_the_namespace_of_its_problem() {
+    let remedy = conclave_routes::problems::Remedy::RetrySync { destination: "file/a".into() };
+    let advice = remedy.advice("team/");
+    assert!(advice.text.contains("`CONCLAVE_NAMESPACE=team/ conclave sync status file/a`"));
+    assert_eq!(advice.command, "CONCLAVE_NAMESPACE=team/ conclave sync reconcile file/a");
+    assert!(remedy.advice("").text.contains("`conclave sync status file/a`"));
+}

@@ -24,3 +24,12 @@ pub const RESTRICTION: &str = "restriction";
 
 /// Like [`CHANGED_PASSWORD`], for a role ID or the secret IDs of a role.
 pub const REPLACED_CREDENTIAL: &str = "replaced-credential";
+
+/// The time in which a deletion can still be undone from the trash.
+#[derive(Debug, Clone, Copy)]
+pub struct UndoPeriod {
+    /// What was deleted at this cluster time or later is still in the trash.
+    pub since_ms: u64,
+    /// Whether `safeguards` is on, so that replaced data must be kept for this period too.
+    pub is_enforced: bool,
+}

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use prost::Message;
 
 use crate::effects::Detail;
+use crate::internal::UndoPeriod;
 use crate::{EngineError, ErrorCode, Event};
 
 /// One row. It has no `Debug`: its value is secret.
@@ -150,6 +151,15 @@ pub trait Storage: Send {
     /// As a read.
     fn has_deleted_mount(&mut self) -> Result<bool, EngineError> {
         Ok(false)
+    }
+
+    /// The period that the trash covers; `None` if it is off.
+    ///
+    /// # Errors
+    /// As a read.
+    #[doc(hidden)]
+    fn undo_period(&mut self) -> Result<Option<UndoPeriod>, EngineError> {
+        Ok(None)
     }
 
     /// Whether the cluster was promoted by force, and the old nodes' lost writes have not arrived.

@@ -12,6 +12,9 @@ use crate::fields::Boolean;
 pub const READ: Route<(), Safeguards> = Route::new(Get, PATH);
 /// Turns the setting on or off.
 pub const WRITE: Route<SafeguardsRequest, Safeguards> = Route::new(Post, PATH);
+/// Reads only the setting, for the effects that clients apply. It needs no token, and is served in
+/// every namespace.
+pub const STATUS: Route<(), Status> = Route::new(Get, "sys/internal/ui/safeguards");
 
 const PATH: &str = "sys/config/safeguards";
 
@@ -32,6 +35,14 @@ pub struct Safeguards {
     /// The value after the request. A dry run returns the current one.
     pub enabled: bool,
     pub effects: Vec<Effect>,
+}
+
+/// The response of [`STATUS`].
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Status {
+    /// Whether the safer defaults apply.
+    pub enabled: bool,
 }
 
 /// One default that the setting changes. The texts mark commands and flags with backticks.

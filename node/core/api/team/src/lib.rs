@@ -10,6 +10,7 @@ mod people;
 mod projects;
 mod search;
 
+mod lifetime;
 mod rights;
 mod role;
 

@@ -15,7 +15,7 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 use zeroize::Zeroizing;
 
-use crate::roles;
+use crate::{lifetime, roles};
 
 pub(crate) fn child(cx: &mut Context<'_>) -> Result<Response, Error> {
     create(cx, false, None)
@@ -44,11 +44,14 @@ fn create(
     role: Option<(&str, &RoleRecord)>,
 ) -> Result<Response, Error> {
     let authorized = authorize(cx, orphan, role);
-    let (new, identity) = deny_replay(cx, authorized)?;
+    let (mut new, identity) = deny_replay(cx, authorized)?;
     let kernel = cx.kernel;
-    let new = new.with_mount_ttls(kernel.mounts.at(cx.tx)?.of_tokens(), &kernel.settings);
+    let table = kernel.mounts.at(cx.tx)?;
+    let unlimited = lifetime::limit(cx, table.of_tokens(), &mut new)?;
+    let new = new.with_mount_ttls(table.of_tokens(), &kernel.settings);
     let created = quotas::issue_token(kernel, cx.call, cx.tx, new, None)?;
     let mut warnings = created.warnings;
+    warnings.extend(unlimited);
     warnings.extend(missing_policies(cx, &created.record)?);
     cx.call.token_response(&created.text, &created.record, identity.as_deref(), warnings)
 }

@@ -2,6 +2,7 @@
 
 mod accessors;
 mod create;
+mod lifetime;
 mod lookup;
 mod renew;
 mod revoke;

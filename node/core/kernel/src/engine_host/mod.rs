@@ -14,6 +14,7 @@ use bytes::Bytes;
 use conclave_barrier::{NamespaceId, Transaction};
 use conclave_mount::catalog::{Launcher, Plugin, PluginType};
 use conclave_mount::effects::Detail;
+use conclave_mount::internal::UndoPeriod;
 use conclave_mount::trash::Item;
 use conclave_mount::{
     Context, Entry, Host, JobFailure, ListPage, LoginDetails, MountKey, PendingIssue, Plan,
@@ -265,6 +266,17 @@ impl Storage for MountHost<'_> {
     fn has_deleted_mount(&mut self) -> Result<bool, Error> {
         let tx = &mut crate::transaction::aside(&self.kernel.barrier, self.tx);
         restorable::has_mount_at(tx, self.mount.path.trim_end_matches('/'))
+    }
+
+    fn undo_period(&mut self) -> Result<Option<UndoPeriod>, Error> {
+        let now_ms = self.erasure_ms(self.now_ms)?;
+        let tx = &mut crate::transaction::aside(&self.kernel.barrier, self.tx);
+        let kept_ms = crate::trash_delay::trash_kept_ms(tx, now_ms)?;
+        if kept_ms == 0 {
+            return Ok(None);
+        }
+        let is_enforced = conclave_records::internal::safeguards::is_on(tx)?;
+        Ok(Some(UndoPeriod { since_ms: now_ms.saturating_sub(kept_ms), is_enforced }))
     }
 
     fn awaits_lost_writes(&mut self) -> Result<bool, Error> {

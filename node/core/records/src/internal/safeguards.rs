@@ -13,6 +13,9 @@ pub const FEATURE_LEVEL: u32 = 7;
 /// The name of the cluster secret that stores the setting, as one byte.
 pub const RECORD: &str = "safeguards";
 
+/// The longest life, with renewals, that the setting gives a token for which nobody has chosen one.
+pub const TOKEN_LIFETIME_MS: u64 = 24 * 60 * 60 * 1000;
+
 /// Whether the setting is on. It works in a transaction of any namespace.
 pub fn is_on(tx: &mut Transaction) -> Result<bool, Error> {
     Ok(cluster_secrets::get(tx, RECORD)?.is_some_and(|value| value[..] == [1]))

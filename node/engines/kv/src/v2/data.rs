@@ -14,6 +14,7 @@ use super::ages;
 use super::events::EventType;
 use super::merge;
 use super::record::{ConfigRecord, SecretRecord, VersionMetadata};
+use super::retention;
 use super::view::VersionView;
 
 pub(super) async fn read(cx: Context<'_>) -> Result<Response, EngineError> {
@@ -59,10 +60,11 @@ pub(super) async fn write(mut cx: Context<'_>) -> Result<Response, EngineError> 
     check_cas(body.cas, &config, &record)?;
     let data = Bytes::copy_from_slice(body.data.get().trim().as_bytes());
     record.value_ms = ages::of_next(&record, &data, request, storage)?;
+    let warnings = retention::make_room(&mut record, storage, &config)?;
     let version = record.add_version(storage, &config, data, &request.caller, request.now_ms)?;
     record.store(storage, name)?;
     EventType::DataWrite.emit(storage, name, record.current_version)?;
-    Response::json(&VersionView::new(&record, &version))
+    Ok(Response { warnings, ..Response::json(&VersionView::new(&record, &version))? })
 }
 
 /// Writes the next version as a JSON merge patch of the latest, which must be readable.
@@ -80,10 +82,11 @@ pub(super) async fn patch(mut cx: Context<'_>) -> Result<Response, EngineError> 
     let before = record.data(storage, latest)?;
     let data = merge::apply(&before, body.data)?;
     record.value_ms = ages::of_next(&record, &data, request, storage)?;
+    let warnings = retention::make_room(&mut record, storage, &config)?;
     let version = record.add_version(storage, &config, data, &request.caller, request.now_ms)?;
     record.store(storage, name)?;
     EventType::DataPatch.emit(storage, name, record.current_version)?;
-    Response::json(&VersionView::new(&record, &version))
+    Ok(Response { warnings, ..Response::json(&VersionView::new(&record, &version))? })
 }
 
 /// Checks the check-and-set parameter. Clients compare the messages with Vault's.

@@ -30,6 +30,7 @@ pub(crate) mod lost;
 mod merge;
 mod metadata_update;
 mod query;
+mod retention;
 pub(crate) mod set_back;
 pub(crate) mod stored;
 mod transactional;

@@ -22,9 +22,6 @@ use prost::Message;
 use super::attribution::{self, Actor, ActorIndex};
 use crate::value_limit;
 
-/// The number of versions kept if neither the secret nor the mount sets `max_versions`.
-const VERSIONS_DEFAULT: u64 = 10;
-
 /// The upper limit of `max_versions`. Deleting a secret deletes all its versions in one log entry.
 pub(super) const VERSIONS_MAX: u64 = 2_000;
 
@@ -144,6 +141,9 @@ pub(super) struct VersionMetadata {
     /// The inline data. `None` if the version has a [`VersionRecord`] or is destroyed.
     #[prost(bytes = "bytes", optional, tag = "8")]
     pub(super) data: Option<Bytes>,
+    /// The size of the data in its row, once [`super::retention`] has needed it; otherwise 0.
+    #[prost(uint64, tag = "9")]
+    pub(super) row_bytes: u64,
 }
 
 /// The data of a version that is not inline. It has no `Debug`, because it is secret.
@@ -242,7 +242,8 @@ impl SecretRecord {
         self.versions.binary_search_by_key(&number, |version| version.number).ok()
     }
 
-    /// Adds `data` as the next version, and prunes the versions beyond `max_versions`.
+    /// Adds `data` as the next version. [`super::retention::make_room`] must come first, unless the
+    /// secret is new.
     pub(super) fn add_version(
         &mut self,
         storage: &mut dyn Storage,
@@ -259,7 +260,6 @@ impl SecretRecord {
             ..VersionMetadata::default()
         };
         self.current_version = version.number;
-        self.prune_versions(storage, config)?;
         if self.fits_inline(&data) {
             version.data = Some(data);
         } else {
@@ -350,29 +350,6 @@ impl SecretRecord {
     ) -> Result<(), EngineError> {
         if version.has_row() {
             storage.delete(&self.data_path(version.number)?)?;
-        }
-        Ok(())
-    }
-
-    fn prune_versions(
-        &mut self,
-        storage: &mut dyn Storage,
-        config: &ConfigRecord,
-    ) -> Result<(), EngineError> {
-        // As in Vault, the larger limit applies. Users rely on that, because pruning is
-        // irreversible.
-        let keep = match self.max_versions.max(config.max_versions) {
-            0 => VERSIONS_DEFAULT,
-            limit => limit,
-        };
-        let oldest = (self.current_version + 1).saturating_sub(keep);
-        let split = self.versions.partition_point(|version| version.number < oldest);
-        let pruned: Vec<_> = self.versions.drain(..split).collect();
-        for version in &pruned {
-            self.remove_row(storage, version)?;
-        }
-        if !pruned.is_empty() {
-            self.oldest_version = oldest;
         }
         Ok(())
     }

@@ -458,6 +458,7 @@ fn golden_layouts() {
             deleted_by: 1,
             destroyed_by: 1,
             data: Some(Bytes::from_static(b"{}")),
+            row_bytes: 0,
         }],
         actors: vec![Actor { name: "n".into(), entity_id: "e".into() }],
         updated_by: 1,

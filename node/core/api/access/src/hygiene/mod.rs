@@ -6,6 +6,7 @@ mod deleted_sources;
 mod expiries;
 pub(crate) mod gauges;
 mod identities;
+mod lifetimes;
 mod mounts;
 pub(crate) mod problems;
 
@@ -31,7 +32,8 @@ pub use gauges::HygieneGauges;
 
 #[derive(Default, Deserialize, JsonSchema)]
 pub(crate) struct Body {
-    /// Report the secrets and roles that were not used for this long. Defaults to `90d`.
+    /// Report the secrets and roles that were not used for this long, and the secret IDs without an
+    /// expiry that are this old. Defaults to `90d`.
     unused_for: Option<DurationMs>,
     /// Report the certificates and secret IDs that expire within this time. Defaults to `30d`.
     expiring_within: Option<DurationMs>,
@@ -78,7 +80,7 @@ impl Report {
             given.map(|DurationMs(ms)| ms).filter(|ms| *ms > 0).unwrap_or(days * DAY_MS)
         };
         Ok(Self {
-            page: Page::new(&select("kinds", body.kinds, &KINDS)?, body.after, body.limit)?,
+            page: Page::new(&select("kinds", body.kinds, KINDS)?, body.after, body.limit)?,
             wall,
             cutoff_ms: wall.cluster_ms.saturating_sub(or_days(body.unused_for, 90)),
             expiring_within_ms: or_days(body.expiring_within, EXPIRING_WITHIN_DAYS),
@@ -201,7 +203,13 @@ const EXPIRING_CERTIFICATE: &str = "expiring_certificate";
 const OUTLIVING_TOKEN: &str = "outliving_token";
 const EXPIRING_SECRET_ID: &str = "expiring_secret_id";
 const NO_BACKUP: &str = "no_backup";
-const KINDS: [&str; 10] = [
+const OLD_SECRET_ID: &str = "old_secret_id";
+const NO_MAX_TTL: &str = "no_max_ttl";
+const SHORT_HISTORY: &str = "short_history";
+const KINDS: &[&str] = &[
+    OLD_SECRET_ID,
+    NO_MAX_TTL,
+    SHORT_HISTORY,
     UNREAD_SECRET,
     OLD_SECRET,
     UNUSED_ROLE,

@@ -9,9 +9,10 @@ use conclave_policy::weight;
 use serde_json::{Value, json};
 
 use super::certificates::ExpiringPages;
+use super::lifetimes::parse_ms;
 use super::{
-    DAY_MS, EXPIRING_CERTIFICATE, EXPIRING_SECRET_ID, OLD_SECRET, Report, UNREAD_SECRET,
-    UNUSED_ROLE,
+    DAY_MS, EXPIRING_CERTIFICATE, EXPIRING_SECRET_ID, OLD_SECRET, OLD_SECRET_ID, Report,
+    UNREAD_SECRET, UNUSED_ROLE,
 };
 use crate::reader::{Keys, Reader};
 use crate::roles::serves;
@@ -29,6 +30,7 @@ impl Report {
             self.check_secrets(reader, mount).await?;
         } else if !mount.is_built_in() {
             self.check_roles(reader, mount).await?;
+            self.check_max_ttls(reader, mount, facts.logins).await?;
             if facts.logins == Logins::SecretIds {
                 self.check_secret_ids(reader, mount).await?;
             }
@@ -44,11 +46,12 @@ impl Report {
         reader: &mut Reader<'_>,
         mount: &MountRecord,
     ) -> Result<(), Error> {
-        if !self.page.wants(UNREAD_SECRET) && !self.page.wants(OLD_SECRET) {
-            return Ok(());
-        }
         let has_versions =
             reader.kernel.engines.of(mount)?.serves_versioned_secrets(&mount.options);
+        let undo_ms = if has_versions { self.undo_since_ms(reader, mount).await? } else { None };
+        if !self.page.wants(UNREAD_SECRET) && !self.page.wants(OLD_SECRET) && undo_ms.is_none() {
+            return Ok(());
+        }
         if !has_versions && !self.page.wants(UNREAD_SECRET) && !mount.options.contains_key(MAX_AGE)
         {
             return Ok(());
@@ -62,6 +65,9 @@ impl Report {
             let mut created_ms = None;
             if has_versions {
                 let metadata = reader.get(mount, &format!("metadata/{name}"), &[]).await?;
+                if let Some(since_ms) = undo_ms {
+                    self.check_history(mount, &name, &metadata, since_ms)?;
+                }
                 let Some(written_ms) = written_ms(&metadata, reader.now_ms) else { continue };
                 let earlier_ms = self.written_before_upgrade(mount, &name, &metadata);
                 let written_ms = earlier_ms.map_or(written_ms, |ms| ms.min(written_ms));
@@ -218,7 +224,7 @@ impl Report {
         reader: &mut Reader<'_>,
         mount: &MountRecord,
     ) -> Result<(), Error> {
-        if !self.page.wants(EXPIRING_SECRET_ID) {
+        if !self.page.wants(EXPIRING_SECRET_ID) && !self.page.wants(OLD_SECRET_ID) {
             return Ok(());
         }
         let mut roles = Keys::of(reader, mount, Operation::List, "role/");
@@ -229,8 +235,9 @@ impl Report {
                 let body = json!({"secret_id_accessor": accessor});
                 let found =
                     reader.look_up(mount, &format!("{path}-accessor/lookup"), &body).await?;
+                let name = format!("{}{path}/{accessor}", mount.path);
+                self.check_secret_id_age(&name, &found)?;
                 if let Some(end_ms) = self.imminent_end_ms(&found) {
-                    let name = format!("{}{path}/{accessor}", mount.path);
                     let detail = format!("{role} cannot log in with it after that");
                     let time = self.wall.format(end_ms);
                     self.add_expiry(EXPIRING_SECRET_ID, &name, time, &detail, false)?;
@@ -295,11 +302,7 @@ fn written_ms(metadata: &Value, now_ms: u64) -> Option<u64> {
 }
 
 fn time_ms(value: &Value) -> Option<u64> {
-    Some(text(value).parse::<jiff::Timestamp>().ok()?.as_millisecond().cast_unsigned())
-}
-
-fn text(value: &Value) -> &str {
-    value.as_str().unwrap_or_default()
+    parse_ms(value.as_str()?)
 }
 
 /// The mount option, and the key of a secret's custom metadata that overrides it.

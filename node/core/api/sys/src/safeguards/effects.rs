@@ -26,6 +26,36 @@ struct Row {
 
 const EFFECTS: &[Row] = &[
     Row {
+        name: "login-lifetime",
+        when: "`people invite` or `project grant -application` creates a login",
+        off: "Its tokens can be renewed up to the mount's maximum TTL, with a warning",
+        on: "It gets a `token_max_ttl` of 24 hours",
+    },
+    Row {
+        name: "orphan-lifetime",
+        when: "An orphan token is created, and neither the request, its role nor the server sets a TTL",
+        off: "It lasts 768 hours, with a warning",
+        on: "It lasts 24 hours, including renewals",
+    },
+    Row {
+        name: "recent-versions",
+        when: "A KV secret without `max_versions` has over ten versions",
+        off: "The oldest is erased, with a warning if the trash would still keep it",
+        on: "A replaced version stays for the trash's retention, up to 100 versions and 512 KiB beyond the newest ten",
+    },
+    Row {
+        name: "code-variables",
+        when: "A secret or an override file sets a variable that runs code, and the user did not name it",
+        off: "`run` and `agent generate-config` warn",
+        on: "They omit or refuse it",
+    },
+    Row {
+        name: "tracked-overrides",
+        when: "Git tracks a project's `.conclave.ENVIRONMENT.env`",
+        off: "`run` uses it with a warning",
+        on: "`run` refuses without `-allow-tracked-overrides`",
+    },
+    Row {
         name: "new-key-in-trial",
         when: "During the trial after an import, a request stores a key that Vault lacks",
         off: "It succeeds with a warning",

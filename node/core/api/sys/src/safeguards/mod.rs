@@ -7,13 +7,19 @@ use conclave_kernel::endpoint::{Context, Endpoint};
 use conclave_kernel::internal::{Data, safeguards, typed};
 use conclave_mount::effects::{CHANGES, SHOWS};
 use conclave_mount::fields::Boolean;
-use conclave_routes::safeguards::{READ, Safeguards, SafeguardsRequest, WRITE};
+use conclave_routes::safeguards::{READ, STATUS, Safeguards, SafeguardsRequest, Status, WRITE};
 
 pub(crate) fn routes() -> Vec<Endpoint> {
     vec![
         typed(READ, "Read whether safeguards are on, and their effects.", read).does(SHOWS),
         typed(WRITE, "Turn safeguards on or off.", write).does(CHANGES).controls().sudo(),
+        // No policy can hide the setting, which would turn a client's safeguards off.
+        typed(STATUS, "Read whether safeguards are on.", status).does(SHOWS).public(),
     ]
+}
+
+fn status(cx: &mut Context<'_>) -> Result<Data<Status>, Error> {
+    Data::new(&Status { enabled: safeguards::is_on(cx.tx)? })
 }
 
 fn read(cx: &mut Context<'_>) -> Result<Data<Safeguards>, Error> {

@@ -24,6 +24,7 @@ use super::invitation::{self, Contents, ENROLL_PATH};
 use super::person::{INVITATION, INVITED_BY, Login, Person};
 use super::revocation::Revocation;
 use super::steps;
+use crate::lifetime;
 
 pub(super) async fn invite(
     cx: &mut Context<'_>,
@@ -63,6 +64,7 @@ pub(super) async fn invite(
     let mut user = json!({"password": invitation::interim_password(cx.kernel, &wrapped.token)});
     if login.user.is_none() {
         user["token_ttl"] = SESSION_TTL.into();
+        warnings.extend(lifetime::limit(cx, &login.mount.path, &login.user_path(), &mut user)?);
     }
     steps::write(cx, &login.user_path(), user).await?;
     end_credentials(cx, &directory, &person).await?;

@@ -12,8 +12,8 @@ use serde_json::{Value, json};
 
 use super::project::{Project, newest};
 use super::{found, read, send};
-use crate::Keys;
 use crate::role::{self, Role};
+use crate::{Keys, lifetime};
 
 pub(super) const MOUNT: &str = "auth/approle/";
 pub(super) const REVOKE_ROLE: &str = "sys/leases/revoke-role/";
@@ -90,6 +90,9 @@ pub(super) async fn grant(
         None => (Vec::new(), json!({"token_type": "service", "token_ttl": TOKEN_TTL})),
     };
     let mut warnings = Vec::new();
+    if settings.is_none() {
+        warnings.extend(lifetime::limit(cx, MOUNT, &path, &mut body)?);
+    }
     if !policies.contains(&role.policy()) {
         policies.push(role.policy());
         body["token_policies"] = json!(policies);

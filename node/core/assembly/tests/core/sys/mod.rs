@@ -13,6 +13,7 @@ mod plugins;
 mod policies;
 mod policy_versions;
 mod quotas;
+mod safe_defaults;
 mod safeguards;
 mod tools;
 mod trash;

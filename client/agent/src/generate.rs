@@ -16,6 +16,14 @@ pub async fn generate_config(
     paths: &[String],
     command: &str,
 ) -> Result<String, Error> {
+    Ok(render_config(address, &env_templates(client, paths).await?, command))
+}
+
+/// Returns a template for each field of the secrets at `paths`, by the name of its variable.
+pub async fn env_templates(
+    client: &Client,
+    paths: &[String],
+) -> Result<BTreeMap<String, String>, Error> {
     let mut templates = BTreeMap::new();
     let mut pending = paths.to_vec();
     while let Some(path) = pending.pop() {
@@ -44,7 +52,7 @@ pub async fn generate_config(
             }
         }
     }
-    Ok(render(address, &templates, command))
+    Ok(templates)
 }
 
 /// A JSON string is also a string in Go and in HCL.
@@ -59,7 +67,8 @@ fn template(path: &str, selector: &str, field: &str) -> String {
     format!("{{{{ with secret {path} }}}}{{{{ {value} }}}}{{{{ end }}}}")
 }
 
-fn render(address: &str, templates: &BTreeMap<String, String>, command: &str) -> String {
+/// Returns the configuration that runs `command` with these templates.
+pub fn render_config(address: &str, templates: &BTreeMap<String, String>, command: &str) -> String {
     let home = conclave_platform::session::HOME.iter().find_map(|name| std::env::var(name).ok());
     let separator = std::path::MAIN_SEPARATOR;
     let token_file = json!(format!("{}{separator}.vault-token", home.unwrap_or_default()));

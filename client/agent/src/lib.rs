@@ -9,6 +9,8 @@
 // Each paragraph is a layer, which imports only from itself and those below.
 mod agent;
 mod config;
+#[doc(hidden)]
+pub mod internal;
 
 mod auto_auth;
 mod connection;

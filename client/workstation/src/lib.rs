@@ -6,6 +6,9 @@
 
 mod draft;
 mod files;
+mod git;
+#[doc(hidden)]
+pub mod internal;
 mod invitation;
 mod memory_files;
 mod offline;
@@ -15,14 +18,16 @@ mod saved_epoch;
 #[doc(hidden)]
 pub mod snapshot_file;
 pub mod values;
+mod variables;
 
 pub use draft::{Draft, merge};
 pub use invitation::Invitation;
 pub use memory_files::MemoryFiles;
 pub use offline::OfflineCopies;
 pub use profile::{Profile, Profiles, SignIn};
-pub use project::{Project, can_divert_token};
+pub use project::Project;
 pub use saved_epoch::SavedEpoch;
+pub use variables::can_divert_token;
 
 /// A problem with a local file or its content. The message contains no secret.
 #[derive(Debug, thiserror::Error)]

@@ -8,6 +8,7 @@ use conclave_references::{Scope, is_canonical};
 use conclave_sdk::Address;
 use serde_json::json;
 
+use crate::variables::can_divert_token;
 use crate::{Error, files, profile};
 
 /// Connects a source tree with its secrets.
@@ -69,7 +70,7 @@ impl Project {
 
     /// The personal variables for the selected environment.
     pub fn overrides(&self) -> Result<Vec<(String, String)>, Error> {
-        let path = self.file.with_file_name(format!(".conclave.{}.env", self.environment));
+        let path = override_file(self);
         let text = read_own(&path)?.unwrap_or_default();
         let variables = conclave_dotenv::parse(&text).map_err(Error::file(&path))?;
         for (name, value) in &variables {
@@ -139,14 +140,9 @@ impl Project {
     }
 }
 
-/// Whether a variable is known to select the server, proxy, CAs or code of programs, which may hold
-/// the user's token.
-pub fn can_divert_token(name: &str) -> bool {
-    let name = name.to_ascii_uppercase();
-    DIVERTING
-        .split(' ')
-        .chain(conclave_platform::session::SYSTEM_VARIABLES.iter().copied())
-        .any(|it| it.strip_suffix('*').map_or(it == name, |it| name.starts_with(it)))
+/// The file with the personal variables for a project's selected environment.
+pub fn override_file(project: &Project) -> PathBuf {
+    project.file.with_file_name(format!(".conclave.{}.env", project.environment))
 }
 
 /// Refuses a file that another user has put in a shared directory such as `/tmp`.
@@ -155,17 +151,6 @@ fn read_own(path: &Path) -> Result<Option<String>, Error> {
     files::read_text(path)
 }
 
-/// A final `*` matches any rest.
-const DIVERTING: &str = "CONCLAVE_* BAO_* VAULT_* TERRAFORM_VAULT_* \
-    HTTP_PROXY HTTPS_PROXY ALL_PROXY GRPC_PROXY HOSTALIASES \
-    SSL_CERT_* SSLKEYLOGFILE OPENSSL_CONF CURL_CA_BUNDLE REQUESTS_CA_BUNDLE NODE_EXTRA_CA_CERTS \
-    NODE_TLS_REJECT_UNAUTHORIZED \
-    PATH HOME XDG_* \
-    LD_PRELOAD LD_AUDIT LD_LIBRARY_PATH DYLD_* \
-    GCONV_PATH SHELL SHELLOPTS BASH_ENV PROMPT_COMMAND PS4 ZDOTDIR \
-    NODE_OPTIONS NODE_PATH PYTHONPATH PYTHONHOME PYTHONSTARTUP PERL5OPT PERL5LIB RUBYOPT RUBYLIB \
-    JAVA_TOOL_OPTIONS JDK_JAVA_OPTIONS _JAVA_OPTIONS DOTNET_STARTUP_HOOKS \
-    NPM_CONFIG_* CURL_HOME GIT_CONFIG* GIT_SSH GIT_SSH_COMMAND GIT_ASKPASS TF_CLI_CONFIG_FILE";
 const FILE: &str = ".conclave.hcl";
 const HEADING: &str =
     "# Selects the secrets for `conclave run`. It contains none, so check it in.\n";

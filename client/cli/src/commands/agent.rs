@@ -4,10 +4,13 @@ use std::path::PathBuf;
 
 use clap::builder::BoolishValueParser;
 use clap::{Args, Subcommand};
+use conclave_agent::internal::{env_templates, render_config};
 use conclave_agent::{Config, Mode, Source};
+use conclave_sdk::internal::has_safeguards;
+use conclave_workstation::internal::can_run_code;
 use serde_json::json;
 
-use crate::{Context, Failure, Output, Style};
+use crate::{Context, Failure, Output, Style, terminal};
 
 #[derive(Debug, Args)]
 pub(crate) struct Agent {
@@ -120,8 +123,19 @@ impl Daemon {
 impl GenerateConfig {
     async fn run(&self, context: &Context) -> Result<Output, Failure> {
         let (client, address) = (context.client().await?, context.addresses().join(","));
-        let text =
-            conclave_agent::generate_config(&client, &address, &self.path, &self.exec).await?;
+        let mut templates = env_templates(&client, &self.path).await?;
+        // The secrets' writers have chosen these names.
+        let risky = Vec::from_iter(templates.keys().filter(|name| can_run_code(name)).cloned());
+        let omits = !risky.is_empty() && has_safeguards(&client).await?;
+        for name in risky {
+            let advice = match omits {
+                true => "safeguards omit it, so add its env_template if you expect it",
+                false => "remove its env_template unless you expect it",
+            };
+            terminal::warn(&format!("a secret sets {name}, which could run code; {advice}"));
+            templates.retain(|other, _| !omits || *other != name);
+        }
+        let text = render_config(&address, &templates, &self.exec);
         let name = self.file.display();
         std::fs::write(&self.file, text)
             .map_err(|error| Failure::local(format!("cannot write {name}: {error}")))?;

@@ -56,7 +56,7 @@ const howToRun = (project, environments) =>
       Object.fromEntries(
         environments.map(({ name }) => [
           name,
-          `conclave use ${project} -e ${environments[0].name}\nconclave run -e ${name} -- COMMAND`,
+          `conclave use ${project} -e ${environments[0].name}\nconclave run -safeguards -e ${name} -- COMMAND`,
         ]),
       ),
     ),

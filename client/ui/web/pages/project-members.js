@@ -109,7 +109,7 @@ async function grant(project, kind, known) {
 async function credentials(project, role, { application: name, role_id, secret_id }) {
   const secret = `${project.name}/${environmentOf(role) ?? project.environments[0]}`;
   const example = {
-    command: `conclave run -env secret/${secret} -- COMMAND`,
+    command: `conclave run -safeguards -env secret/${secret} -- COMMAND`,
     path: `secret/data/${secret}`,
     versioned: true,
   };

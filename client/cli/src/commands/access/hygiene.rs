@@ -15,7 +15,8 @@ pub(crate) struct Hygiene {
     #[arg(long, default_value = "30d", value_name = "DURATION")]
     expiring_within: String,
     /// Report only these: unread_secret, old_secret, unused_role, unused_policy, root_token,
-    /// non_expiring_token, outliving_token, expiring_certificate, expiring_secret_id or no_backup
+    /// non_expiring_token, outliving_token, expiring_certificate, expiring_secret_id, old_secret_id,
+    /// no_max_ttl, short_history or no_backup
     #[arg(long, value_name = "KIND", value_delimiter = ',')]
     kind: Vec<String>,
 }

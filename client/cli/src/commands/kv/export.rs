@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 
 use clap::{Args, ValueEnum};
+use conclave_workstation::internal::can_run_code;
 
 use super::location::Location;
 use super::syntax::{self, Syntax};
 use crate::commands::project_file::Selector;
 use crate::commands::references::{self, References};
-use crate::{Context, Failure, Format, Output};
+use crate::{Context, Failure, Format, Output, terminal};
 
 #[derive(Debug, Args)]
 pub(crate) struct Export {
@@ -90,6 +91,11 @@ impl Options {
         let path = target.display_path();
         let fields =
             references::for_output(&api.client, scope.as_ref(), &path, fields, None).await?;
+        if !matches!(syntax, ExportSyntax::Json | ExportSyntax::Yaml) {
+            for name in fields.keys().filter(|name| can_run_code(name)) {
+                terminal::warn(&format!("{path} sets {name}, which could run code if you load it"));
+            }
+        }
         let syntax = match syntax {
             ExportSyntax::Env => Syntax::Env,
             ExportSyntax::Shell => Syntax::Shell,

@@ -123,8 +123,10 @@ impl Update {
             value.as_str().unwrap_or_default(),
         ) {
             Err(problem) => Some(format!("warning: {problem}, so `run` and `export` refuse it\n")),
-            Ok(()) => conclave_workstation::can_divert_token(key).then(|| {
-                format!("warning: `run` passes {key} on only with -env PATH#{key} -e ENV\n")
+            Ok(()) => conclave_workstation::internal::can_run_code(key).then(|| {
+                let is_always = conclave_workstation::can_divert_token(key);
+                let when = if is_always { "" } else { "with safeguards, " };
+                format!("warning: {when}`run` passes {key} on only with -env PATH#{key} -e ENV\n")
             }),
         };
         new.iter().filter(|it| self.fields.get(it.0) != Some(it.1)).filter_map(warning).collect()

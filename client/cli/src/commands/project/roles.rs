@@ -95,7 +95,7 @@ of `conclave operator ca`. The job then runs:
 
   export CONCLAVE_TOKEN=$(conclave login -method=approle -token-only \
     role_id_env=ROLE_ID secret_id_env=SECRET_ID)
-  conclave run -env secret/{scope}{environment} -- COMMAND
+  conclave run -safeguards -env secret/{scope}{environment} -- COMMAND
 "#
         )
     }

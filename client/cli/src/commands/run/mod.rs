@@ -1,6 +1,7 @@
 //! `conclave run`: starts a command with secrets, and revokes their leases when it exits.
 
 mod offline;
+mod overrides;
 mod plan;
 mod process;
 mod reference;
@@ -26,6 +27,7 @@ use super::references::References;
 use crate::terminal::warn;
 use crate::{Context, Failure, Output, values};
 use offline::Offline;
+use overrides::Overrides;
 use plan::{Plan, Values};
 use reference::{Delivery, Reference};
 use secrets::Secrets;
@@ -56,6 +58,12 @@ pub(crate) struct Run {
     /// Replace the values with *** in the command's output
     #[arg(long)]
     mask: bool,
+    /// Refuse variables that run code unless you name them, even if the cluster's safeguards are off
+    #[arg(long)]
+    safeguards: bool,
+    /// Use .conclave.ENVIRONMENT.env even if git tracks it
+    #[arg(long)]
+    allow_tracked_overrides: bool,
     /// Log in with this auth method, and revoke the token at exit [default: use the current token]
     #[arg(long, value_name = "METHOD")]
     method: Option<String>,
@@ -123,18 +131,20 @@ impl Run {
     /// A command line that names its own secrets uses the project file only with `-e`.
     fn plan(&self, context: &Context) -> Result<Plan, Failure> {
         let mut references = reference::collect(&self.secrets, &self.env, &self.file)?;
+        let is_strict = self.safeguards;
         let is_explicit = !references.is_empty() || self.token_env.is_some();
         if self.selector.environment.is_none() && (is_explicit || !self.secrets.is_empty()) {
-            let (scope, overrides) = (self.references.scope(None)?, BTreeMap::new());
+            let (scope, overrides) = (self.references.scope(None)?, Overrides::default());
             let empty =
                 || Failure::local("no secrets specified; the -secrets file is empty".into());
-            return is_explicit.then_some(Plan { references, scope, overrides }).ok_or_else(empty);
+            let plan = Plan { references, scope, overrides, is_strict };
+            return is_explicit.then_some(plan).ok_or_else(empty);
         }
         let project = self.selector.project(context, "use -env, -file or -secrets")?;
         let secret = Reference::parse(None, &project.secret()?, Delivery::Default);
         references.insert(0, secret.map_err(Failure::local)?);
-        let overrides = project.overrides()?.into_iter().collect();
-        Ok(Plan { references, scope: self.references.scope(Some(&project))?, overrides })
+        let overrides = Overrides::read(&project, self.allow_tracked_overrides)?;
+        Ok(Plan { references, scope: self.references.scope(Some(&project))?, overrides, is_strict })
     }
 
     /// Runs the command, with `-watch` repeatedly, and returns its last exit code.

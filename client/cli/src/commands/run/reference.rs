@@ -81,6 +81,13 @@ impl Reference {
         Ok(Self { name: name.map(Into::into), delivery, path, query, field: field.map(Into::into) })
     }
 
+    /// Whether it asks by name for the field `name` of `path`, as a variable of that name.
+    pub(super) fn names(&self, path: &str, name: &str) -> bool {
+        self.path == path
+            && self.field.as_deref() == Some(name)
+            && self.name.as_deref().is_none_or(|own| own == name)
+    }
+
     /// The names and values of the variables that this reference defines.
     pub(super) fn select(
         &self,

@@ -23,7 +23,7 @@ impl Source<'_> {
             (Err(failure), Some(offline)) if is_outage(&failure) => offline.load(&failure)?,
             (result, _) => result?,
         };
-        self.plan.apply_overrides(&mut values).iter().for_each(|warning| warn(warning));
+        self.plan.apply_overrides(&mut values)?.iter().for_each(|warning| warn(warning));
         Ok(values)
     }
 
@@ -40,9 +40,10 @@ impl Source<'_> {
                 watch = None;
                 tokio::time::sleep(POLL_INTERVAL).await;
             }
-            match self.read().await {
-                Ok(mut values) => {
-                    let warnings = self.plan.apply_overrides(&mut values);
+            let read = self.read().await;
+            match read.and_then(|mut values| Ok((self.plan.apply_overrides(&mut values)?, values)))
+            {
+                Ok((warnings, values)) => {
                     if values.variables != current.variables {
                         warnings.iter().for_each(|warning| warn(warning));
                         return values;
@@ -82,7 +83,7 @@ impl Source<'_> {
 
     async fn read(&mut self) -> Result<Values, Failure> {
         self.secrets.forget_kv();
-        let result = Box::pin(self.plan.read(&mut self.secrets)).await;
+        let result = Box::pin(self.plan.read(&mut self.secrets, self.offline.is_some())).await;
         match (&result, &self.offline) {
             (Ok(_), Some(_)) if !self.secrets.is_only_kv() => {
                 return Err(Failure::local("-offline supports only KV secrets".into()));

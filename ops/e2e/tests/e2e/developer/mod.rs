@@ -3,6 +3,7 @@
 mod editing;
 mod profiles;
 mod project;
+mod safeguards;
 
 use std::fs::{self, File};
 use std::io::Write;

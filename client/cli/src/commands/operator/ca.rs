@@ -5,10 +5,12 @@ use conclave_routes::fields::{Boolean, StringList};
 use conclave_routes::tls_ca::{
     EndRequest, FINISH, Replacement, STAGE, SWITCH, Stage, StageRequest, UNDO,
 };
+use conclave_sdk::Operation;
+use serde::Deserialize;
 use serde_json::json;
 
 use crate::commands::confirmation::Confirmation;
-use crate::{Context, Failure, Output};
+use crate::{Context, Failure, Output, terminal};
 
 #[derive(Debug, Args)]
 pub(crate) struct Ca {
@@ -44,6 +46,12 @@ struct Ending {
     confirmation: Confirmation,
 }
 
+#[derive(Deserialize)]
+struct Seal {
+    initialized: bool,
+    sealed: bool,
+}
+
 impl Ca {
     pub(crate) async fn run(&self, context: &Context) -> Result<Output, Failure> {
         match (&self.step, &self.fingerprint) {
@@ -62,6 +70,10 @@ impl Ca {
             let ca = status.ca_bundle.or(status.ca_certificate).zip(status.ca_fingerprint);
             ca.ok_or_else(|| Failure::local(NO_CA.into()))?
         };
+        let seal = client.logical().call(Operation::Read, "sys/seal-status", None).await;
+        if let Ok(Seal { initialized: true, sealed: true }) = seal.and_then(|it| it.parse()) {
+            terminal::warn("this node is sealed, so it does not know a CA that was staged since");
+        }
         Ok(if format.is_table() {
             Output::new(pem).with_notes(&format!("SHA-256 fingerprint: {fingerprint}\n"))
         } else {

@@ -126,6 +126,9 @@ fn a_sealed_member_stays_trusted_and_delays_the_finish() {
     wait_until("both CAs", || both == saved(&second));
     start(&mut second);
     assert_eq!(both, saved(&second), "a sealed start keeps the staged CA");
+    let mut print = Command::new(built("conclave"));
+    print.env_clear().args(["operator", "ca", "-address", &second.api.address, "-ca-cert"]);
+    assert_reports(&print.arg(second.api.ca_file().unwrap()).output().unwrap(), 0, "is sealed");
 
     let retrying = first.api.retrying(&[503]);
     let new = retrying.post("sys/rotate/tls-ca/switch", json!({}))["data"]["ca_fingerprint"].take();

@@ -51,6 +51,7 @@ flow("a project's admin manages people and applications", async (tab) => {
   await tab.submit({ Name: "deploy", Role: "Read prod" }, "Grant");
   const variables = { ROLE_ID: await tab.value("Role ID"), SECRET_ID: await tab.value("Secret ID") };
   const job = (await tab.snippet("CI job")).replace("COMMAND", "printenv TOKEN");
+  await tab.see("token_max_ttl=24h");
   await tab.audit("project-credentials");
   assert.equal(await shell(job, {}, variables), "live\n");
   await tab.press("Close");

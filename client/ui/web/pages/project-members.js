@@ -6,7 +6,7 @@ import { div } from "../lib/dom.js";
 import { dropdown, line } from "../lib/inputs.js";
 import { requires } from "../lib/permissions.js";
 import { href } from "../lib/route.js";
-import { badge, details, muted, saved, snippets, subheader, table } from "../lib/views.js";
+import { badge, details, muted, saved, snippets, subheader, table, warnings } from "../lib/views.js";
 import { loginSnippets } from "./snippets.js";
 
 /** @import {Content} from "../lib/dom.js" */
@@ -99,14 +99,16 @@ async function grant(project, kind, known) {
       const body = { [kind]: name.value(), role: role.value() };
       const response = await post(`sys/projects/${project.name}/grant`, body);
       close();
-      if (response.data.secret_id) await credentials(project, role.value(), response.data);
-      await saved(response, undefined, "Granted");
+      if (!response.data.secret_id) return saved(response, undefined, "Granted");
+      await credentials(project, role.value(), response);
+      await saved({}, undefined, "Granted");
     }),
   );
 }
 
 /** @type {(project: Project, role: string, grant: Json) => Promise<unknown>} */
-async function credentials(project, role, { application: name, role_id, secret_id }) {
+async function credentials(project, role, grant) {
+  const { application: name, role_id, secret_id } = grant.data;
   const secret = `${project.name}/${environmentOf(role) ?? project.environments[0]}`;
   const example = {
     command: `conclave run -safeguards -env secret/${secret} -- COMMAND`,
@@ -116,6 +118,7 @@ async function credentials(project, role, { application: name, role_id, secret_i
   const texts = await loginSnippets({ type: "approle", mount: "approle", name, role: {}, example });
   return dialog(`Credentials of ${name}`, () => [
     notice("warning", "The secret ID is shown only once."),
+    warnings(grant),
     details({ role_id, secret_id }, ["secret_id"]),
     snippets({ "CI job": texts["CI job"], ...texts }),
   ]);

@@ -130,16 +130,19 @@ fn a_log_that_leaves_no_room_for_a_snapshot_is_compacted() {
 #[test]
 fn a_restore_without_room_for_the_replaced_state_warns_or_needs_a_flag() {
     let directory = tempfile::tempdir().unwrap();
-    let node = start(directory.path(), 288 * MIB);
-    (256..288).for_each(|secret| assert_eq!(write(&node, secret, 0), 204));
+    let node = start(directory.path(), 192 * MIB);
     let (api, backup) = (&node.api, save(&node.api));
+    assert_eq!(write(&node, 0, 0), 204);
     let send = |suffix| api.send_raw("POST", &format!("{SNAPSHOT}{suffix}"), &[], &backup).unwrap();
-    let why = (0..256).find_map(|secret| {
-        assert_eq!(write(&node, secret, 0), 204, "the disk is full, and still has room");
-        let preview = (secret % 16 == 15).then(|| send("-preview").json())?;
-        preview["data"]["cannot_keep"].as_str().map(str::to_owned)
-    });
-    assert!(why.as_ref().unwrap().contains("disk space"), "{why:?}");
+    let cannot_keep = || send("-preview").json()["data"]["cannot_keep"].as_str().map(str::to_owned);
+    assert_eq!(cannot_keep(), None);
+
+    // A restore needs 64 MiB, and keeping the state also needs the reserve of 19 MiB. Secrets would
+    // not do as filling, because compacting the log frees space again at any moment.
+    let filling = vec![1; usize::try_from(free_bytes(&node) - 73 * MIB).unwrap()];
+    std::fs::write(node.directory().join("data/filling"), filling).unwrap();
+    wait_until("the node to measure its disk", || cannot_keep().is_some());
+    assert!(cannot_keep().unwrap().contains("disk space"), "{:?}", cannot_keep());
     assert!(send("-preview").json()["warnings"].to_string().contains("cannot be kept"));
 
     api.post("sys/config/safeguards", json!({"enabled": true}));

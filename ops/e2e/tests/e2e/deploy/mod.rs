@@ -65,7 +65,9 @@ fn wait_for_backups_and_audit(backups: &Path, logs: &Path) {
 fn every_deployment_has_the_backups_and_the_audit_log_of_setup() {
     let settings = |path: &str| {
         let keys = ["rotate_", "interval", "retain", "thin_out"];
-        let text = source(path);
+        // The chart's own test checks that its default volume gives this size.
+        let text =
+            source(path).replace(r#"{{ include "conclave.auditFileBytes" . }}"#, "100000000");
         let lines = text.lines().map(|line| line.replace(' ', ""));
         Vec::from_iter(lines.filter(|line| keys.iter().any(|key| line.starts_with(key))))
     };

@@ -54,7 +54,9 @@ fn an_existing_release_keeps_its_volumes_and_settings_until_it_chooses_a_profile
     assert!(rendered.contains("name: data") && !rendered.contains("local-"), "{rendered}");
     let by_hand = run(&mut helm("template", &chart, "--set=initialize.enabled=false"));
     assert!(!by_hand.contains("init-token") && !by_hand.contains("init_safeguards"));
-    assert!(run(&mut helm("template", &chart, COMPLETE)).contains("local-backups"));
+    let complete = run(&mut helm("template", &chart, COMPLETE));
+    assert!(complete.contains("local-backups"));
+    assert!(complete.contains("rotate_bytes     = 100000000\n"), "{complete}");
     for (size, bytes) in [("2Gi", 100_000_000), ("0.5Gi", 25_000_000), ("100M", 4_656_612)] {
         let rendered = run(&mut helm("template", &chart, &format!("{COMPLETE},audit.size={size}")));
         assert!(rendered.contains(&format!("rotate_bytes     = {bytes}\n")), "{size}");

@@ -176,11 +176,15 @@ mod tests {
     #[test]
     fn the_cpu_time_of_a_grandchild_is_counted() {
         let mut shell = Command::new("sh");
-        // The limit ends the loop after one second of CPU time, however busy the machine is.
-        shell.args(["-c", "sh -c 'ulimit -t 1; while :; do :; done'; true"]);
+        // The loop ends after one second of CPU time, however busy the machine is. `ulimit -t` would
+        // end it earlier there, because the kernel only samples the time for that limit.
+        let busy = "while read -r stat </proc/$$/stat; set -- $stat; \
+                    [ $((${14} + ${15})) -lt $0 ]; do :; done";
+        let ticks = rustix::param::clock_ticks_per_second();
+        shell.args(["-c", &format!("sh -c '{busy}' {ticks}; true")]);
         let before = cpu_time();
         run("a busy loop", shell).expect("it ends");
-        assert!(cpu_time() - before > Duration::from_millis(900));
+        assert!(cpu_time() - before >= Duration::from_secs(1));
     }
 
     #[test]

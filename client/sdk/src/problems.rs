@@ -122,16 +122,18 @@ impl Operator {
         ttl: Duration,
         reason: &str,
     ) -> Result<(), Error> {
-        let [id, subject, node] =
-            [&problem.id, &problem.subject, &problem.node].map(|text| Some(text.clone()));
+        let [id, subject, node, namespace] =
+            [&problem.id, &problem.subject, &problem.node, &problem.namespace]
+                .map(|text| Some(text.clone()));
         let ttl = Some(DurationMs(ttl.as_millis().try_into().unwrap_or(u64::MAX)));
-        let request = DismissRequest { id, subject, node, ttl, reason: Some(reason.into()) };
+        let request =
+            DismissRequest { id, subject, node, namespace, ttl, reason: Some(reason.into()) };
         self.client.logical().call_typed(&routes::DISMISS.call(&[], &request)).await.map(drop)
     }
 
     /// Ends every dismissal of the problems with this ID.
     pub async fn undismiss_problems(&self, id: &str) -> Result<(), Error> {
-        let request = UndismissRequest { id: Some(id.into()), subject: None, node: None };
+        let request = UndismissRequest { id: Some(id.into()), ..UndismissRequest::default() };
         let call = routes::UNDISMISS.call(&[], &request);
         self.client.logical().call_typed(&call).await.map(drop)
     }

@@ -100,17 +100,19 @@ const location = ({ subject, node, namespace: path }) =>
   [subject, node && `node ${node}`, path && `namespace ${path}`].filter(Boolean);
 
 /** Resolves to `true` once the problem is hidden. @type {(problem: Json) => Promise<unknown>} */
-function dismiss({ id, subject, node, effect }) {
+function dismiss({ id, subject, node, namespace, effect }) {
   const [ttl, reason] = [line("Hide for", { ...DURATION, value: "7d" }), line("Reason")];
   return dialog(`Dismiss ${id}`, (close) =>
     form("Dismiss", [h("p", {}, withCode(effect)), ttl.element, reason.element], async () => {
-      await post(DISMISS, { id, subject, node, ttl: ttl.value(), reason: reason.value() });
+      await post(DISMISS, { id, subject, node, namespace, ttl: ttl.value(), reason: reason.value() });
       close(true);
     }),
   );
 }
 
 /** A dismissal that covers more than this problem can only end as a whole. @type {(problem: Json) => Promise<Json>} */
-async function undismiss({ id, subject, node }) {
-  return (await post(UNDISMISS, { id, subject, node }).catch(ignore(400))) ?? post(UNDISMISS, { id });
+async function undismiss({ id, subject, node, namespace }) {
+  return (
+    (await post(UNDISMISS, { id, subject, node, namespace }).catch(ignore(400))) ?? post(UNDISMISS, { id })
+  );
 }

@@ -127,6 +127,9 @@ pub struct DismissRequest {
     pub subject: Option<String>,
     /// Only the problem of this node. Defaults to all.
     pub node: Option<String>,
+    /// Only the problem of this namespace, by its relative path. Empty for the request's own.
+    /// Defaults to all.
+    pub namespace: Option<String>,
     /// How long to hide it, such as `7d`. Required.
     pub ttl: Option<DurationMs>,
     /// Why it is acceptable. Required.
@@ -142,6 +145,8 @@ pub struct UndismissRequest {
     pub subject: Option<String>,
     /// Only the dismissal for this node. Defaults to all.
     pub node: Option<String>,
+    /// Only the dismissals that were made with this namespace.
+    pub namespace: Option<String>,
 }
 
 /// The response of [`DISMISS`] and [`UNDISMISS`].

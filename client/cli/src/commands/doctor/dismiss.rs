@@ -30,14 +30,19 @@ pub(crate) struct Selection {
     /// Only the problem of this node
     #[arg(long, value_name = "NAME")]
     node: Option<String>,
+    /// Only the problem of this namespace below the request's, or `/` for the request's own
+    #[arg(long, value_name = "PATH")]
+    in_namespace: Option<String>,
 }
 
 impl Dismiss {
     pub(super) async fn run(self, context: &Context) -> Result<Output, Failure> {
-        let (format, Selection { id, subject, node }) = (context.format()?, self.selection);
+        let format = context.format()?;
+        let Selection { id, subject, node, in_namespace: namespace } = self.selection;
         let action = format!("dismissing {id}");
         let (ttl, reason) = (Some(self.ttl), Some(self.reason));
-        let call = DISMISS.call(&[], &DismissRequest { id: Some(id), subject, node, ttl, reason });
+        let call = DISMISS
+            .call(&[], &DismissRequest { id: Some(id), subject, node, namespace, ttl, reason });
         let hidden = context.api().await?.send(&action, &call).await?;
         hidden.show(format, |hidden| {
             let dismissal = hidden.problems.iter().find_map(|problem| problem.dismissal.as_ref());
@@ -50,9 +55,11 @@ impl Dismiss {
 
 impl Selection {
     pub(super) async fn undismiss(self, context: &Context) -> Result<Output, Failure> {
-        let (format, Self { id, subject, node }) = (context.format()?, self);
+        let (format, Self { id, subject, node, in_namespace: namespace }) =
+            (context.format()?, self);
         let action = format!("ending the dismissal of {id}");
-        let call = UNDISMISS.call(&[], &UndismissRequest { id: Some(id), subject, node });
+        let call =
+            UNDISMISS.call(&[], &UndismissRequest { id: Some(id), subject, node, namespace });
         let listed = context.api().await?.send(&action, &call).await?;
         listed.show(format, |listed| {
             let count = text::count(listed.problems.len(), "problem");

@@ -41,6 +41,9 @@ pub struct Dismissal {
     /// The operator's display name.
     #[prost(string, tag = "7")]
     pub by: String,
+    /// Their namespace, relative to the one that stores the dismissal; any if it is `None`.
+    #[prost(string, optional, tag = "8")]
+    pub namespace: Option<String>,
 }
 
 impl Dismissals {
@@ -68,7 +71,7 @@ impl Dismissals {
         }
     }
 
-    /// The dismissal that hides a problem for the longest time.
+    /// The dismissal that hides a problem for the longest time. The problem's namespace is relative.
     pub(crate) fn of(&self, problem: &Problem) -> Option<&Dismissal> {
         self.entries.iter().filter(|it| it.hides(problem)).max_by_key(|it| it.until_ms)
     }
@@ -79,6 +82,7 @@ impl Dismissal {
         self.id == problem.id
             && self.subject.as_ref().is_none_or(|subject| *subject == problem.subject)
             && self.node.as_ref().is_none_or(|node| *node == problem.node)
+            && self.namespace.as_ref().is_none_or(|path| *path == problem.namespace)
     }
 
     /// Whether this one hides all that `other` hides.
@@ -86,6 +90,7 @@ impl Dismissal {
         self.id == other.id
             && (self.subject.is_none() || self.subject == other.subject)
             && (self.node.is_none() || self.node == other.node)
+            && (self.namespace.is_none() || self.namespace == other.namespace)
     }
 
     fn mark(&self, problem: Problem, time: WallTime) -> Problem {

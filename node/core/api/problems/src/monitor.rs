@@ -80,8 +80,8 @@ impl Monitor {
             else {
                 continue;
             };
-            let listed = problems.iter().copied().filter(|it| dismissals.of(it).is_none());
-            by_namespace.insert(id, listed.cloned().collect());
+            let own = problems.iter().map(|&it| Problem { namespace: String::new(), ..it.clone() });
+            by_namespace.insert(id, own.filter(|it| dismissals.of(it).is_none()).collect());
         }
         Ok(by_namespace)
     }

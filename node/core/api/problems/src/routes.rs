@@ -39,7 +39,7 @@ async fn read(cx: &mut Context<'_>) -> Result<Data<Problems>, Error> {
 async fn dismiss(cx: &mut Context<'_>, body: DismissRequest) -> Result<Data<Dismissed>, Error> {
     cx.kernel.require_feature_level(FEATURE_LEVEL, "dismissing problems")?;
     let (now_ms, ttl_ms) = (cx.call.now_ms, body.ttl.map_or(0, |ttl| ttl.0));
-    let selector = selector(body.id, body.subject, body.node)?;
+    let selector = selector(body.id, body.subject, body.node, body.namespace)?;
     if !(1000..=TTL_MS_MAX).contains(&ttl_ms) {
         return Err(Error::invalid("'ttl' is required, from 1s to 365d"));
     }
@@ -55,8 +55,8 @@ async fn dismiss(cx: &mut Context<'_>, body: DismissRequest) -> Result<Data<Dism
     list.problems.retain(|problem| new.hides(problem));
     if list.problems.is_empty() {
         return Err(Error::invalid(
-            "no listed problem has this 'id', 'subject' and 'node'; `conclave doctor -format=json` \
-             shows them",
+            "no listed problem has this 'id', 'subject', 'node' and 'namespace'; `conclave doctor \
+             -format=json` shows them",
         ));
     }
     let mut stored = Dismissals::load(cx.tx, now_ms)?;
@@ -74,14 +74,15 @@ async fn dismiss(cx: &mut Context<'_>, body: DismissRequest) -> Result<Data<Dism
 }
 
 async fn undismiss(cx: &mut Context<'_>, body: UndismissRequest) -> Result<Data<Dismissed>, Error> {
-    let selector = selector(body.id, body.subject, body.node)?;
+    let selector = selector(body.id, body.subject, body.node, body.namespace)?;
     let old = Dismissals::load(cx.tx, cx.call.now_ms)?;
     let mut new = old.clone();
     new.entries.retain(|it| !selector.includes(it));
     if new == old {
         return Err(Error::invalid(match old.entries.iter().any(|it| it.id == selector.id) {
             true => {
-                "no dismissal has this 'id', 'subject' and 'node'; send only 'id' to end all of them"
+                "no dismissal has this 'id', 'subject', 'node' and 'namespace'; send only 'id' to \
+                 end all of them"
             }
             false => "no dismissal has this 'id'",
         }));
@@ -99,10 +100,15 @@ fn selector(
     id: Option<String>,
     subject: Option<String>,
     node: Option<String>,
+    namespace: Option<String>,
 ) -> Result<Dismissal, Error> {
     let id = id.filter(|id| Kind::from_id(id).is_some());
     let id = id.ok_or_else(|| Error::invalid("'id' must be the ID of a problem in the list"))?;
-    Ok(Dismissal { id, subject, node, ..Dismissal::default() })
+    let namespace = namespace.map(|path| match path.trim_matches('/') {
+        "" => String::new(),
+        path => format!("{path}/"),
+    });
+    Ok(Dismissal { id, subject, node, namespace, ..Dismissal::default() })
 }
 
 /// The problems that the caller may see, whether or not they are dismissed.

@@ -90,6 +90,22 @@ fn a_dismissal_changes_only_its_own_namespace_s_list_until_it_ends() {
 }
 
 #[test]
+fn dismissing_one_namespace_s_problem_hides_no_other_s() {
+    let site = tenants();
+    let body = |path| json!({"id": EXPIRING, "namespace": path, "ttl": "1h", "reason": "planned"});
+    site.write("sys/problems/dismiss", &body("one")).unwrap();
+    assert_eq!(listed(&site, ""), ["two/"]);
+    site.write("sys/problems/dismiss", &body("two/")).unwrap();
+    site.write("sys/problems/undismiss", &json!({"id": EXPIRING, "namespace": "one/"})).unwrap();
+    assert_eq!(listed(&site, ""), ["one/"]);
+
+    let inbox = Inbox::open(&site, &format!("one/{CHANNEL}"), "one", &json!({"events": "problem"}));
+    site.write("one/sys/problems/dismiss", &body("/")).unwrap();
+    wait(&site, 130);
+    assert_eq!([listed(&site, "one/"), inbox.lines()].concat(), [""; 0]);
+}
+
+#[test]
 fn a_bad_dismissal_is_refused_with_the_name_of_its_field() {
     let site = tenants();
     let valid = json!({"id": EXPIRING, "ttl": "1h", "reason": "planned"});
@@ -100,6 +116,7 @@ fn a_bad_dismissal_is_refused_with_the_name_of_its_field() {
         ("id", json!("safeguards_off")),
         ("subject", json!("other")),
         ("node", json!("other")),
+        ("namespace", json!("two")),
         ("ttl", Value::Null),
         ("ttl", json!(0)),
         ("ttl", json!("366d")),
@@ -131,8 +148,9 @@ fn a_promotion_reports_no_lost_dismissal() {
 fn dismissals_have_a_stable_layout() {
     let [id, reason, by] = ["i", "r", "b"].map(String::from);
     let (subject, node) = (Some(String::new()), Some("n".into()));
-    let entries = vec![Dismissal { id, subject, node, from_ms: 4, until_ms: 5, reason, by }];
-    let golden = b"\x0a\x12\x0a\x01i\x12\x00\x1a\x01n\x20\x04\x28\x05\x32\x01r\x3a\x01b";
+    let (from_ms, until_ms, namespace) = (4, 5, Some(String::new()));
+    let entries = vec![Dismissal { id, subject, node, from_ms, until_ms, reason, by, namespace }];
+    let golden = b"\x0a\x14\x0a\x01i\x12\x00\x1a\x01n\x20\x04\x28\x05\x32\x01r\x3a\x01b\x42\x00";
     assert_eq!(Dismissals { entries }.encode_to_vec(), golden);
 }
 

@@ -44,7 +44,7 @@ fn add_issuer(cluster: &Cluster, mount: &str, ttl: &str) {
 /// Runs the command that the remedy's text quotes.
 fn retire(cluster: &mut Cluster, problem: &Problem) {
     let command = problem.remedy.text.split('`').nth(1).unwrap();
-    run(cluster.doctor().shell(command).env("CONCLAVE_NAMESPACE", &problem.namespace));
+    run(&mut cluster.doctor().shell(command));
 }
 
 fn add_old_secret(cluster: &mut Cluster) {
@@ -55,7 +55,7 @@ fn add_old_secret(cluster: &mut Cluster) {
 
 fn rotate_secret(cluster: &mut Cluster, problem: &Problem) {
     let command = problem.remedy.text.split('`').nth(1).unwrap();
-    let listed = run(cluster.doctor().shell(command).env("CONCLAVE_NAMESPACE", &problem.namespace));
+    let listed = run(&mut cluster.doctor().shell(command));
     assert!(listed.contains("kv/app"), "{listed}");
     team(cluster).post("sys/mounts/kv/tune", json!({"options": {"max_age": "1h"}}));
 }

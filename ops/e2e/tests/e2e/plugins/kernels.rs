@@ -79,15 +79,12 @@ fn a_node_that_cannot_run_a_child_process_reports_it_until_it_can() {
     let node = restart(&mut fixture, 0, &wrapper);
     node.wait_for_log("this node cannot run child processes");
     wait_for_missing(node, 1);
-    let doctor = crate::doctor::Doctor::new(&node.api);
-    doctor.wait_for("no_child_processes");
     node.doctor().wait_for("no_child_processes");
 
     let mut inside = Command::new(program("nsenter"));
     inside.args(["--user", "--mount", "--preserve-credentials", "--target", &node.pid.to_string()]);
     run(inside.args(["umount", "--no-mtab", "/proc"]));
     wait_for_missing(node, 0);
-    doctor.wait_until_clear("no_child_processes");
     node.doctor().wait_until_clear("no_child_processes");
     fixture.wait_for_plugin();
 }

@@ -39,12 +39,22 @@ fn leadership_moves_to_the_node_that_has_the_file() {
         state["data"]["healthy"] == true && servers.all(|(_, it)| it["missing_plugins"] == 1)
     });
 
-    crate::doctor::Doctor::new(&fixture.api).wait_for("missing_plugins");
+    let doctor = crate::doctor::Doctor::new(&fixture.api);
+    doctor.wait_for("missing_plugins");
+    let wait_until_listed = |is_listed: bool| {
+        doctor.wait_until("the node's entry to change", |report| {
+            let mut found = report.problems.iter().filter(|it| it.id == "missing_plugins");
+            report.unchecked.is_empty()
+                && found.any(|it| it.node == fixture.cluster.nodes[chosen].name) == is_listed
+        })
+    };
+    wait_until_listed(true);
 
     fs::copy(test_plugin(), own.path().join(command)).unwrap();
     wait_for_missing(&fixture.cluster.nodes[chosen], 0);
     wait_until("the transfer", || fixture.cluster.leader() == chosen);
     assert_eq!(fixture.api.retrying(&[503]).get("test/items/a")["data"]["value"], "b");
+    wait_until_listed(false);
 }
 
 pub(crate) fn wait_for_missing(node: &Node, count: usize) {

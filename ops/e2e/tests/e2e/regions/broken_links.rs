@@ -28,7 +28,8 @@ fn a_replica_works_through_a_relay_and_explains_when_it_has_none() {
     assert!(run(&mut cluster.cli("east", &["operator", "members"])).contains("relayed"));
     assert!(run(&mut cluster.cli("east", &["operator", "region", "status"])).contains("a Relay"));
     wait_until("the gauge", || west.metrics().contains("\nconclave_peer_relayed_links 1"));
-    crate::doctor::Doctor::new(&east).wait_for("link_broken");
+    let doctor = crate::doctor::Doctor::new(&east);
+    doctor.wait_for("link_broken");
 
     // The leader is now two relays away.
     cluster.links.cut(replica, tiebreaker);
@@ -52,6 +53,7 @@ fn a_replica_works_through_a_relay_and_explains_when_it_has_none() {
     for node in [east, west] {
         node.retrying(&[474, 503]).wait_for(HEALTH, |health| health["causes"] == json!([]));
     }
+    doctor.wait_until_clear("link_broken");
 }
 
 #[test]

@@ -39,6 +39,7 @@ fn an_old_half_that_forgot_the_survivor_is_reported_avoided_and_fenced() {
     cluster.wait_for_state("west", |state| member_count(state) == 3);
     wait_for_cause(&west, "not_fenced", false);
     wait_for_lost_write(&west, "old");
+    crate::doctor::Doctor::new(&west).wait_until_clear("not_fenced");
 }
 
 fn clients_avoid_the_old_half(cluster: &Regions) {
@@ -147,6 +148,7 @@ fn rivals_raise_an_alarm_until_one_yields() {
         wait_for_cause(&node.api, "rival_cluster", false);
         wait_for_cause(&node.api, "not_fenced", false);
     }
+    crate::doctor::Doctor::new(&cluster.api(winner)).wait_until_clear("rival_cluster");
 }
 
 #[test]

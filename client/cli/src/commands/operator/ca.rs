@@ -119,7 +119,10 @@ fn describe(state: &Replacement) -> String {
              New: {current}\nIf a client fails, run `conclave operator ca undo`. Otherwise run: \
              conclave operator ca finish\n"
         ),
-        Stage::None | Stage::Unknown => format!(
+        Stage::Unknown => {
+            "This CLI does not know the stage that the server reports; upgrade it.\n".into()
+        }
+        Stage::None => format!(
             "Success! The cluster has one CA: {current}\nGive the output of `conclave operator ca` \
              to every client, so that it stops trusting the other.\n"
         ),

@@ -79,7 +79,7 @@ kinds! {
     LostWrites "lost_writes" Warning "Changes that clients saw succeed may be missing.";
     NotFenced "not_fenced" Warning "Clients may still get old data from the lost members.";
     RivalCluster "rival_cluster" Critical "Clients write to different clusters, and one side's writes will be lost.";
-    TiebreakerExposed "tiebreaker_exposed" Warning "Whoever controls the tiebreaker's site can obtain the root key.";
+    TiebreakerExposed "tiebreaker_exposed" Warning "Anyone who controls the tiebreaker's site can obtain the root key.";
 
     // The members' settings.
     SettingDiffers "setting_differs" Warning "What the cluster does depends on which node leads or serves a request.";
@@ -129,7 +129,7 @@ kinds! {
         "If one person is away or loses their login, nobody can administer the cluster.";
     CertificateNotRenewed "certificate_not_renewed" Setup
         "Clients will reject the node unless someone remembers to replace its certificate.";
-    RootToken "root_token" Setup "Whoever obtains the token can do everything, with no time limit.";
+    RootToken "root_token" Setup "Anyone who obtains the token can do everything, and it never expires.";
 }
 
 impl Kind {

@@ -44,7 +44,6 @@ pub(super) const CHECKS: &[Check] = &[
     resources::certificates,
     // The members' settings.
     |node| node.settings.findings(),
-    // Certificates of the nodes.
     // Backups and keys.
     |node| node.schedules.node_findings(),
     // The audit log and disk space.

@@ -17,17 +17,32 @@ impl Context {
 
     /// A client for endpoints that only the HTTP API has. It uses the first node and no namespace.
     pub(crate) async fn http_client(&self) -> Result<Client, Failure> {
-        self.http_client_of(vec![self.node_address()?], self.seen_epoch()).await
+        self.first_node_client(self.seen_epoch()).await
     }
 
     /// Like [`http_client`](Self::http_client), but the node may be in an older epoch.
     pub(crate) async fn status_client(&self) -> Result<Client, Failure> {
-        self.http_client_of(vec![self.node_address()?], SeenEpoch::default()).await
+        self.first_node_client(SeenEpoch::default()).await
     }
 
-    /// Like [`http_client`](Self::http_client), for what any node can answer.
-    pub(crate) async fn any_http_client(&self) -> Result<Client, Failure> {
-        self.http_client_of(self.reachable_config(None).await?.addresses, self.seen_epoch()).await
+    /// The addresses for what any node can answer, starting with a node that is serving.
+    pub(crate) async fn any_addresses(&self) -> Result<Vec<String>, Failure> {
+        self.refuse_printing()?;
+        Ok(self.serving_first(self.reachable_config(None).await?.addresses).await)
+    }
+
+    /// A client of one node, without a token. `ca` replaces the configured CA.
+    pub(crate) async fn anonymous_client(
+        &self,
+        address: &str,
+        ca: Option<&str>,
+    ) -> Result<Client, Failure> {
+        let addresses = vec![address.to_owned()];
+        let mut config = Config { addresses, namespace: String::new(), ..self.config(None)? };
+        if let Some(pem) = ca {
+            config = config.with_ca_pem(pem);
+        }
+        Ok(Client::connect_with(config, self.options()?.with_http1_only()).await?)
     }
 
     /// A client without a token for each configured node. None retries, so a node that is down
@@ -44,11 +59,8 @@ impl Context {
         Ok(probes)
     }
 
-    async fn http_client_of(
-        &self,
-        addresses: Vec<String>,
-        seen: SeenEpoch,
-    ) -> Result<Client, Failure> {
+    async fn first_node_client(&self, seen: SeenEpoch) -> Result<Client, Failure> {
+        let addresses = vec![self.node_address()?];
         self.refuse_printing()?;
         let config = Config { addresses, namespace: String::new(), ..self.config(self.token()?)? };
         Ok(Client::connect_with(config, self.options()?.with_http1_only().with_seen_epoch(seen))

@@ -46,6 +46,13 @@ struct Ending {
     confirmation: Confirmation,
 }
 
+/// What one node publishes.
+struct Offer {
+    pem: String,
+    fingerprint: String,
+    is_sealed: bool,
+}
+
 #[derive(Deserialize)]
 struct Seal {
     initialized: bool,
@@ -61,24 +68,45 @@ impl Ca {
             }
             (None, _) => {}
         }
-        let (format, client) = (context.format()?, context.any_http_client().await?);
-        let (pem, fingerprint) = if let Some(given) = &self.fingerprint {
-            let digits = given.to_lowercase().matches(char::is_alphanumeric).collect();
-            (client.fetch_ca(given).await?, digits)
-        } else {
-            let status = client.tls_status().await?;
-            let ca = status.ca_bundle.or(status.ca_certificate).zip(status.ca_fingerprint);
-            ca.ok_or_else(|| Failure::local(NO_CA.into()))?
-        };
-        let seal = client.logical().call(Operation::Read, "sys/seal-status", None).await;
-        if let Ok(Seal { initialized: true, sealed: true }) = seal.and_then(|it| it.parse()) {
-            terminal::warn("this node is sealed, so it does not know a CA that was staged since");
+        let format = context.format()?;
+        let Offer { pem, fingerprint, is_sealed } = Box::pin(self.best_offer(context)).await?;
+        if is_sealed {
+            terminal::warn(SEALED);
         }
         Ok(if format.is_table() {
             Output::new(pem).with_notes(&format!("SHA-256 fingerprint: {fingerprint}\n"))
         } else {
             Output::document(format, &json!({"ca_certificate": pem, "ca_fingerprint": fingerprint}))
         })
+    }
+
+    /// Prefers an unsealed node, because only that knows of a replacement.
+    async fn best_offer(&self, context: &Context) -> Result<Offer, Failure> {
+        let mut best = None;
+        for address in context.any_addresses().await? {
+            match self.offer(context, &address).await {
+                Ok(offer) if !offer.is_sealed => return Ok(offer),
+                Ok(offer) => best = Some(Ok(offer)),
+                Err(failure) => best = best.or(Some(Err(failure))),
+            }
+        }
+        best.unwrap_or_else(|| Err(Failure::local("no address is configured".into())))
+    }
+
+    async fn offer(&self, context: &Context, address: &str) -> Result<Offer, Failure> {
+        let mut client = context.anonymous_client(address, None).await?;
+        let (pem, fingerprint) = if let Some(given) = &self.fingerprint {
+            let pem = client.fetch_ca(given).await?;
+            client = context.anonymous_client(address, Some(&pem)).await?;
+            (pem, given.to_lowercase().matches(char::is_alphanumeric).collect())
+        } else {
+            let status = client.tls_status().await?;
+            let ca = status.ca_bundle.or(status.ca_certificate).zip(status.ca_fingerprint);
+            ca.ok_or_else(|| Failure::local(NO_CA.into()))?
+        };
+        let seal = client.logical().call(Operation::Read, "sys/seal-status", None).await;
+        let seal = seal.and_then(|it| it.parse::<Seal>());
+        Ok(Offer { pem, fingerprint, is_sealed: seal.is_ok_and(|it| it.initialized && it.sealed) })
     }
 }
 
@@ -129,5 +157,7 @@ fn describe(state: &Replacement) -> String {
     }
 }
 
+const SEALED: &str = "this node is sealed, so it does not know a CA that was staged since; while \
+    you replace the CA, ask an unsealed node";
 const NO_CA: &str = "the server offers no CA certificate: it uses plain HTTP, or its \
     `tls_cert_file` does not end with the root certificate";

@@ -126,9 +126,22 @@ fn a_sealed_member_stays_trusted_and_delays_the_finish() {
     wait_until("both CAs", || both == saved(&second));
     start(&mut second);
     assert_eq!(both, saved(&second), "a sealed start keeps the staged CA");
-    let mut print = Command::new(built("conclave"));
-    print.env_clear().args(["operator", "ca", "-address", &second.api.address, "-ca-cert"]);
-    assert_reports(&print.arg(second.api.ca_file().unwrap()).output().unwrap(), 0, "is sealed");
+    let (sealed, unsealed) = (&second.api.address, &first.api.address);
+    let ca_file = format!("-ca-cert={}", second.api.ca_file().unwrap().display());
+    for trust in [ca_file, format!("-fingerprint={old}")] {
+        let print = |addresses: &str| {
+            let mut command = Command::new(built("conclave"));
+            command.env_clear().args(["operator", "ca", "-address", addresses, &trust]);
+            command.output().unwrap()
+        };
+        assert_reports(&print(sealed), 0, "is sealed");
+        for addresses in [format!("{sealed},{unsealed}"), format!("{unsealed},{sealed}")] {
+            let output = print(&addresses);
+            let printed = String::from_utf8_lossy(&output.stdout);
+            assert_eq!(printed.matches("BEGIN CERTIFICATE").count(), 2, "{trust} {addresses}");
+            assert!(!String::from_utf8_lossy(&output.stderr).contains("is sealed"), "{output:?}");
+        }
+    }
 
     let retrying = first.api.retrying(&[503]);
     let new = retrying.post("sys/rotate/tls-ca/switch", json!({}))["data"]["ca_fingerprint"].take();

@@ -56,7 +56,8 @@ async fn dismiss(cx: &mut Context<'_>, body: DismissRequest) -> Result<Data<Dism
     if list.problems.is_empty() {
         return Err(Error::invalid(
             "no listed problem has this 'id', 'subject', 'node' and 'namespace'; `conclave doctor \
-             -format=json` shows them",
+             -format=json` shows them. For a problem of a namespace below this one, the token must \
+             be allowed to dismiss there too",
         ));
     }
     let mut stored = Dismissals::load(cx.tx, now_ms)?;

@@ -61,7 +61,8 @@ impl Client {
             Err(error) if error.to_string().contains(UNKNOWN_AUTHORITY) => Err(refuse(
                 "the server's certificate is not from the CA with that fingerprint, so no secret \
                  was sent; if a proxy presents its own certificate, specify the proxy's CA with \
-                 CONCLAVE_CACERT or the CLI's -ca-cert",
+                 CONCLAVE_CACERT or the CLI's -ca-cert; if that CA is only staged, use the \
+                 fingerprint of the current one",
             )),
             verified => {
                 // A proxy's CA says nothing about the CAs of the nodes behind it.

@@ -87,7 +87,11 @@ impl Ca {
             match self.offer(context, &address).await {
                 Ok(offer) if !offer.is_sealed => return Ok(offer),
                 Ok(offer) => best = Some(Ok(offer)),
-                Err(failure) => best = best.or(Some(Err(failure))),
+                // A wrong fingerprint says more than another node's outage.
+                Err(failure) if matches!(best, None | Some(Err(Failure::Server(_)))) => {
+                    best = Some(Err(failure));
+                }
+                Err(_) => {}
             }
         }
         best.unwrap_or_else(|| Err(Failure::local("no address is configured".into())))

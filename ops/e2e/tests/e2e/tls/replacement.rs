@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
 use conclave_e2e::{Node, built};
-use conclave_testkit::wait_until;
+use conclave_testkit::{free_port, wait_until};
 use serde_json::{Value, json};
 
 use super::{assert_reports, auto_node, initialize, start, status};
@@ -128,15 +128,20 @@ fn a_sealed_member_stays_trusted_and_delays_the_finish() {
     assert_eq!(both, saved(&second), "a sealed start keeps the staged CA");
     let (sealed, unsealed) = (&second.api.address, &first.api.address);
     let ca_file = format!("-ca-cert={}", second.api.ca_file().unwrap().display());
+    let print = |addresses: &str, trust: &str| {
+        let mut command = Command::new(built("conclave"));
+        command.env_clear().env("CONCLAVE_MAX_RETRIES", "0");
+        command.args(["operator", "ca", "-address", addresses, trust]).output().unwrap()
+    };
+    let down = format!("https://127.0.0.1:{}", free_port());
+    let wrong = format!("-fingerprint={}", "0".repeat(64));
+    for addresses in [format!("{down},{unsealed}"), format!("{unsealed},{down}")] {
+        assert_reports(&print(&addresses, &wrong), 1, "does not match the fingerprint");
+    }
     for trust in [ca_file, format!("-fingerprint={old}")] {
-        let print = |addresses: &str| {
-            let mut command = Command::new(built("conclave"));
-            command.env_clear().args(["operator", "ca", "-address", addresses, &trust]);
-            command.output().unwrap()
-        };
-        assert_reports(&print(sealed), 0, "is sealed");
+        assert_reports(&print(sealed, &trust), 0, "is sealed");
         for addresses in [format!("{sealed},{unsealed}"), format!("{unsealed},{sealed}")] {
-            let output = print(&addresses);
+            let output = print(&addresses, &trust);
             let printed = String::from_utf8_lossy(&output.stdout);
             assert_eq!(printed.matches("BEGIN CERTIFICATE").count(), 2, "{trust} {addresses}");
             assert!(!String::from_utf8_lossy(&output.stderr).contains("is sealed"), "{output:?}");

@@ -11,6 +11,7 @@ use conclave_mount::{Client, Computed, MountView};
 use conclave_policy::{AccessRequest, Capability, Factor};
 
 use crate::authorization::{self, ChildAccess, MountRights, Permit};
+use crate::canonical::CanonicalPath;
 use crate::namespaces::NamespaceRecord;
 use crate::observer::{Deferred, Observed};
 use crate::request::{PassCodes, without_caller};
@@ -120,6 +121,19 @@ impl Call<'_> {
         let (path, approved) = (&*self.location.path, &self.approved.factors);
         authorization::decide(kernel, &request, path, approved, self.now_ms, tx)
             .is_ok_and(|(_, _, permit)| permit.may_run().is_ok())
+    }
+
+    /// Like [`Self::is_allowed_in`], for a GET of `path`. Approvals count only for their own path.
+    pub(crate) fn may_get_in(&self, kernel: &Kernel, namespace: &str, path: &str) -> bool {
+        let (operation, body) = (Operation::Read, Bytes::new());
+        let request = Request { operation, path: path.into(), body, ..self.request_in(namespace) };
+        let is_own = path == self.location.path.as_str();
+        let approved = if is_own { self.approved.factors.as_slice() } else { &[] };
+        CanonicalPath::new(path, operation).is_ok_and(|path| {
+            let tx = &mut kernel.transaction();
+            authorization::decide(kernel, &request, &path, approved, self.now_ms, tx)
+                .is_ok_and(|(_, _, permit)| permit.may_run().is_ok())
+        })
     }
 
     /// Like [`Self::is_allowed_in`], but only the policies decide: the namespace may be locked or in

@@ -36,3 +36,13 @@ pub fn is_for_route(kernel: &crate::Kernel, request: &crate::Request, pattern: &
 pub fn is_unconfirmed(call: &crate::call::Call<'_>) -> bool {
     call.audit.local().is_some_and(|local| local.age_ms.is_some())
 }
+
+/// Whether the caller could GET `path` in the namespace with this full path.
+pub fn may_get_in(
+    call: &crate::call::Call<'_>,
+    kernel: &crate::Kernel,
+    namespace: &str,
+    path: &str,
+) -> bool {
+    call.may_get_in(kernel, namespace, path)
+}

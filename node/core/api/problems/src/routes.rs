@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use conclave_kernel::Error;
 use conclave_kernel::endpoint::{Context, Endpoint};
-use conclave_kernel::internal::{Data, is_unconfirmed, typed};
+use conclave_kernel::internal::{Data, is_unconfirmed, may_get_in, typed};
 use conclave_mount::effects::{CHANGES, SHOWS};
 use conclave_routes::problems::{
     DISMISS, DismissRequest, Dismissed, Kind, LIST, Problems, UNDISMISS, UndismissRequest,
@@ -56,8 +56,7 @@ async fn dismiss(cx: &mut Context<'_>, body: DismissRequest) -> Result<Data<Dism
     if list.problems.is_empty() {
         return Err(Error::invalid(
             "no listed problem has this 'id', 'subject', 'node' and 'namespace'; `conclave doctor \
-             -format=json` shows them. For a problem of a namespace below this one, the token must \
-             be allowed to dismiss there too",
+             -format=json` shows them",
         ));
     }
     let mut stored = Dismissals::load(cx.tx, now_ms)?;
@@ -132,7 +131,7 @@ async fn visible(cx: &mut Context<'_>) -> Result<Problems, Error> {
     restrict(cx, list::join(members, stored))
 }
 
-/// Drops what belongs to namespaces in which the caller could not send the same request, and makes
+/// Drops what belongs to namespaces in which the caller could not read the list, and makes
 /// the other paths relative.
 fn restrict(cx: &Context<'_>, mut list: Problems) -> Result<Problems, Error> {
     let (kernel, own) = (cx.kernel, &cx.call.location.namespace.path);
@@ -147,8 +146,8 @@ fn restrict(cx: &Context<'_>, mut list: Problems) -> Result<Problems, Error> {
         let Some(relative) = path.strip_prefix(own.as_str()).map(str::to_owned) else {
             return false;
         };
-        let decide =
-            || relative.is_empty() || cx.call.is_allowed_in(kernel, path) || is_sealed(path);
+        let may_list = || may_get_in(cx.call, kernel, path, LIST.pattern);
+        let decide = || relative.is_empty() || may_list() || is_sealed(path);
         let is_visible = *verdicts.entry(path.clone()).or_insert_with(decide);
         *path = relative;
         is_visible
@@ -156,7 +155,7 @@ fn restrict(cx: &Context<'_>, mut list: Problems) -> Result<Problems, Error> {
     list.problems.retain_mut(|problem| keep(&mut problem.namespace));
     list.unchecked.retain_mut(|check| keep(&mut check.namespace));
     if verdicts.values().any(|is_visible| !is_visible) {
-        let reason = "they are locked, or the token's policies do not allow this request there";
+        let reason = "they are locked, or the token's policies do not allow reading their list";
         list.unchecked.push(list::unchecked("some namespaces below this one", reason));
     }
     Ok(list)

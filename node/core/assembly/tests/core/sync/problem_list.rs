@@ -106,6 +106,23 @@ fn dismissing_one_namespace_s_problem_hides_no_other_s() {
 }
 
 #[test]
+fn a_dismissal_may_name_each_problem_that_the_caller_can_list_and_no_other() {
+    let site = tenants();
+    let rule = |path, right| format!("path \"{path}\" {{ capabilities = [\"{right}\"] }}\n");
+    let rules = [rule("sys/problems/*", "update"), rule("one/sys/problems", "read")];
+    site.write_policy("some", &rules.concat());
+    let token = site.create_token(&json!({"policies": ["some"]}));
+    let send = |route: &str, body| site.post_as(&token, &format!("sys/problems/{route}"), &body);
+    let body = |path| json!({"id": EXPIRING, "namespace": path, "ttl": "1h", "reason": "planned"});
+    assert_invalid(send("dismiss", body("two")));
+    let hidden = send("dismiss", body("one"));
+    assert_eq!(listed(&site, ""), ["two/"]);
+    for response in [hidden, send("undismiss", json!({"id": EXPIRING}))] {
+        assert_eq!(expiring(&parsed(response.unwrap().data), "problems"), ["one/"]);
+    }
+}
+
+#[test]
 fn a_bad_dismissal_is_refused_with_the_name_of_its_field() {
     let site = tenants();
     let valid = json!({"id": EXPIRING, "ttl": "1h", "reason": "planned"});

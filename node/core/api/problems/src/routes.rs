@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use conclave_kernel::Error;
 use conclave_kernel::endpoint::{Context, Endpoint};
 use conclave_kernel::internal::{Data, is_unconfirmed, may_get_in, typed};
+use conclave_kernel::{Error, ErrorCode};
 use conclave_mount::effects::{CHANGES, SHOWS};
 use conclave_routes::problems::{
     DISMISS, DismissRequest, Dismissed, Kind, LIST, Problems, UNDISMISS, UndismissRequest,
@@ -37,6 +37,7 @@ async fn read(cx: &mut Context<'_>) -> Result<Data<Problems>, Error> {
 }
 
 async fn dismiss(cx: &mut Context<'_>, body: DismissRequest) -> Result<Data<Dismissed>, Error> {
+    require_read(cx)?;
     cx.kernel.require_feature_level(FEATURE_LEVEL, "dismissing problems")?;
     let (now_ms, ttl_ms) = (cx.call.now_ms, body.ttl.map_or(0, |ttl| ttl.0));
     let selector = selector(body.id, body.subject, body.node, body.namespace)?;
@@ -74,6 +75,7 @@ async fn dismiss(cx: &mut Context<'_>, body: DismissRequest) -> Result<Data<Dism
 }
 
 async fn undismiss(cx: &mut Context<'_>, body: UndismissRequest) -> Result<Data<Dismissed>, Error> {
+    require_read(cx)?;
     let selector = selector(body.id, body.subject, body.node, body.namespace)?;
     let old = Dismissals::load(cx.tx, cx.call.now_ms)?;
     let mut new = old.clone();
@@ -92,6 +94,15 @@ async fn undismiss(cx: &mut Context<'_>, body: UndismissRequest) -> Result<Data<
     list::truncate(&mut list);
     new.store(cx.tx)?;
     Data::new(&Dismissed { problems: list.problems })
+}
+
+/// The responses about dismissals show problems, so they need the permission for the list.
+fn require_read(cx: &Context<'_>) -> Result<(), Error> {
+    if may_get_in(cx.call, cx.kernel, &cx.call.location.namespace.path, LIST.pattern) {
+        return Ok(());
+    }
+    let message = "permission denied: this also needs 'read' on sys/problems";
+    Err(Error::new(ErrorCode::PermissionDenied, message))
 }
 
 /// A dismissal that only selects problems. The ID must be known, because the leader has no check

@@ -114,6 +114,10 @@ fn a_dismissal_may_name_each_problem_that_the_caller_can_list_and_no_other() {
     let token = site.create_token(&json!({"policies": ["some"]}));
     let send = |route: &str, body| site.post_as(&token, &format!("sys/problems/{route}"), &body);
     let body = |path| json!({"id": EXPIRING, "namespace": path, "ttl": "1h", "reason": "planned"});
+    assert_eq!(code(send("dismiss", body("one"))), ErrorCode::PermissionDenied);
+    assert_eq!(code(send("undismiss", json!({"id": EXPIRING}))), ErrorCode::PermissionDenied);
+
+    site.write_policy("some", &(rules.concat() + &rule("sys/problems", "read")));
     assert_invalid(send("dismiss", body("two")));
     let hidden = send("dismiss", body("one"));
     assert_eq!(listed(&site, ""), ["two/"]);

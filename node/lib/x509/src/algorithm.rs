@@ -1,5 +1,7 @@
 //! Signature algorithms and their identifiers (RFC 4055, 5758 and 8410).
 
+use std::fmt;
+
 use aws_lc_rs::digest::{self, Digest};
 use der::{Any, Sequence};
 use x509_cert::spki::AlgorithmIdentifierOwned as Identifier;
@@ -38,6 +40,16 @@ impl Hash {
         digest::digest(self.function(), data).as_ref().to_vec()
     }
 
+    /// The length of a digest.
+    #[doc(hidden)]
+    pub fn digest_bytes(self) -> usize {
+        self.function().output_len()
+    }
+
+    pub(crate) fn import(self, digest: &[u8]) -> Result<Digest> {
+        Ok(Digest::import_less_safe(digest, self.function())?)
+    }
+
     /// Hashes `data` into a digest as long as `size`'s, for ECDSA with a pair of curve and hash that
     /// `aws-lc-rs` lacks. ECDSA reads the leftmost bits of a digest as an integer (FIPS 186-5, section
     /// 6.4.1), so neither leading zeros nor cutting it to the curve's size change the signature.
@@ -45,7 +57,7 @@ impl Hash {
         let (mut bytes, length) = (self.digest(data), size.function().output_len());
         bytes.truncate(length);
         let padded = [vec![0; length - bytes.len()], bytes].concat();
-        Ok(Digest::import_less_safe(&padded, size.function())?)
+        size.import(&padded)
     }
 
     pub(crate) fn from_oid(oid: Oid) -> Option<Self> {
@@ -66,7 +78,28 @@ impl Hash {
     }
 }
 
+impl fmt::Display for Algorithm {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (scheme, hash) = match self {
+            Self::Rsa(hash) => ("RSA PKCS #1 v1.5", hash),
+            Self::RsaPss(hash) => ("RSA-PSS", hash),
+            Self::Ecdsa(hash) => ("ECDSA", hash),
+            Self::Ed25519 => return f.write_str("Ed25519"),
+        };
+        write!(f, "{scheme} and SHA-{}", ["1", "256", "384", "512"][*hash as usize])
+    }
+}
+
 impl Algorithm {
+    /// The hash function whose digest is signed; `None` for Ed25519.
+    #[doc(hidden)]
+    pub fn hash(self) -> Option<Hash> {
+        match self {
+            Self::Rsa(hash) | Self::RsaPss(hash) | Self::Ecdsa(hash) => Some(hash),
+            Self::Ed25519 => None,
+        }
+    }
+
     pub(crate) fn from_identifier(identifier: &Identifier) -> Option<Self> {
         match identifier.oid {
             oid::ED25519 => Some(Self::Ed25519),

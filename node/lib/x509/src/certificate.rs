@@ -11,7 +11,7 @@ use x509_cert::spki::{AlgorithmIdentifierOwned, SubjectPublicKeyInfoOwned};
 use x509_cert::time::Time;
 
 use crate::extension::{BasicConstraints, Subtrees};
-use crate::signed::Signed;
+use crate::signed::{Signatory, Signed, Unsigned};
 use crate::{
     Algorithm, AltNames, AnyExtension, AnyOid, Error, Extension, Hash, Name, Oid, PublicKey,
     Result, Serial, Signer, date_time, extension, oid, pem,
@@ -73,6 +73,12 @@ impl CertificateTemplate {
 
     /// Signs the certificate.
     pub fn sign(self, signer: &Signer<'_>) -> Result<Certificate> {
+        signer.sign(|signer| self.unsigned(signer))
+    }
+
+    /// Encodes the certificate for a signature that is made elsewhere.
+    #[doc(hidden)]
+    pub fn unsigned(self, signer: &Signatory<'_>) -> Result<Unsigned<Certificate>> {
         let time = |seconds| Any::from_der(&Time::from(date_time(seconds)?).to_der()?);
         let extensions =
             self.extensions.into_iter().map(AnyExtension::from).chain(self.other_extensions);
@@ -88,7 +94,7 @@ impl CertificateTemplate {
             subject_unique_id: None,
             extensions: extension::non_empty(extensions.collect()),
         };
-        Certificate::new(signer.sign(&content)?, content)
+        Ok(signer.unsigned(content.to_der()?, |der| Certificate::new(der, content)))
     }
 }
 

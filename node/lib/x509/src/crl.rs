@@ -1,12 +1,12 @@
 //! Certificate revocation lists (RFC 5280, section 5).
 
 use der::asn1::Int;
-use der::{Any, Decode, Sequence};
+use der::{Any, Decode, Encode, Sequence};
 use x509_cert::spki::AlgorithmIdentifierOwned;
 use x509_cert::time::Time;
 
 use crate::extension::{self, non_empty};
-use crate::signed::Signed;
+use crate::signed::{Signatory, Signed, Unsigned};
 use crate::{Certificate, Error, Extension, Name, Result, Serial, Signer, date_time, oid, pem};
 
 /// A parsed CRL. Parsing does not verify it.
@@ -93,10 +93,20 @@ pub struct CrlTemplate {
 impl CrlTemplate {
     /// Returns the signed CRL as DER.
     pub fn sign(
-        mut self,
+        self,
         entries: impl IntoIterator<Item = CrlEntry>,
         signer: &Signer<'_>,
     ) -> Result<Vec<u8>> {
+        signer.sign(|signer| self.unsigned(entries, signer))
+    }
+
+    /// Encodes the CRL for a signature that is made elsewhere.
+    #[doc(hidden)]
+    pub fn unsigned(
+        mut self,
+        entries: impl IntoIterator<Item = CrlEntry>,
+        signer: &Signatory<'_>,
+    ) -> Result<Unsigned<Vec<u8>>> {
         self.extensions.push(extension::encode(oid::CRL_NUMBER, false, &self.number)?);
         if let Some(base) = self.base_number {
             self.extensions.push(extension::encode(oid::DELTA_CRL_INDICATOR, true, &base)?);
@@ -108,7 +118,7 @@ impl CrlTemplate {
                 extensions: non_empty(entry.extensions),
             })
         });
-        signer.sign(&Content {
+        let content = Content {
             version: Some(1),
             algorithm: signer.algorithm.identifier()?,
             issuer: signer.name.0.clone(),
@@ -116,7 +126,8 @@ impl CrlTemplate {
             next_update: Some(date_time(self.next_update)?.into()),
             entries: non_empty(entries.collect::<Result<_>>()?),
             extensions: Some(extension::unique(self.extensions)?),
-        })
+        };
+        Ok(signer.unsigned(content.to_der()?, Ok))
     }
 }
 

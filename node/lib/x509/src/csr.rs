@@ -1,13 +1,13 @@
 //! Certificate signing requests (RFC 2986).
 
-use der::{Any, Decode, Sequence};
+use der::{Any, Decode, Encode, Sequence};
 use x509_cert::attr::Attributes;
 use x509_cert::ext::pkix::KeyUsage;
 use x509_cert::request::ExtensionReq;
 use x509_cert::spki::SubjectPublicKeyInfoOwned;
 
 use crate::extension::BasicConstraints;
-use crate::signed::Signed;
+use crate::signed::{Signatory, Signed, Unsigned};
 use crate::{AltNames, AnyExtension, Error, Extension, KeyType, Name, PublicKey, Result, Signer};
 use crate::{extension, oid, pem};
 
@@ -75,12 +75,21 @@ impl CertificateRequest {
 
     /// Returns a DER request for the signer's own name and key.
     pub fn create(signer: &Signer<'_>, extensions: Vec<Extension>) -> Result<Vec<u8>> {
+        signer.sign(|signer| Self::unsigned(signer, extensions))
+    }
+
+    /// Encodes such a request for a signature that is made elsewhere.
+    #[doc(hidden)]
+    pub fn unsigned(
+        signer: &Signatory<'_>,
+        extensions: Vec<Extension>,
+    ) -> Result<Unsigned<Vec<u8>>> {
         let mut attributes = Attributes::default();
         if !extensions.is_empty() {
             attributes.insert(ExtensionReq(extensions).try_into()?)?;
         }
-        let (subject, public_key) = (signer.name.0.clone(), signer.key.public_key().0.clone());
-        signer.sign(&Content { version: 0, subject, public_key, attributes })
+        let (subject, public_key) = (signer.name.0.clone(), signer.public_key.0.clone());
+        Ok(signer.unsigned(Content { version: 0, subject, public_key, attributes }.to_der()?, Ok))
     }
 }
 

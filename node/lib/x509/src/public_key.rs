@@ -80,6 +80,18 @@ impl PublicKey {
         Self::new(KeyType::Rsa(0), &[UintRef::new(modulus)?, UintRef::new(exponent)?].to_der()?)
     }
 
+    /// Parses a `SubjectPublicKeyInfo`.
+    #[doc(hidden)]
+    pub fn from_der(der: &[u8]) -> Result<Self> {
+        Ok(Self(SubjectPublicKeyInfoOwned::from_der(der)?))
+    }
+
+    /// Encodes the `SubjectPublicKeyInfo`.
+    #[doc(hidden)]
+    pub fn to_der(&self) -> Result<Vec<u8>> {
+        Ok(self.0.to_der()?)
+    }
+
     /// The key without its algorithm, as [`new`](Self::new) takes it.
     pub fn as_bytes(&self) -> &[u8] {
         self.0.subject_public_key.raw_bytes()
@@ -117,6 +129,23 @@ impl PublicKey {
         verifier(key_type, algorithm).is_some_and(|verifier| {
             UnparsedPublicKey::new(verifier, self.as_bytes()).verify(message, signature).is_ok()
         })
+    }
+
+    /// Like [`verify`](Self::verify), for the message's digest.
+    #[doc(hidden)]
+    pub fn verify_digest(&self, algorithm: Algorithm, digest: &[u8], signature: &[u8]) -> bool {
+        let verify = || {
+            let key =
+                UnparsedPublicKey::new(verifier(self.key_type()?, algorithm)?, self.as_bytes());
+            key.verify_digest(&algorithm.hash()?.import(digest).ok()?, signature).ok()
+        };
+        verify().is_some()
+    }
+
+    /// Whether a key of this type has signatures with `algorithm`.
+    #[doc(hidden)]
+    pub fn fits(&self, algorithm: Algorithm) -> bool {
+        self.key_type().and_then(|key_type| verifier(key_type, algorithm)).is_some()
     }
 
     pub(crate) fn can_verify(&self) -> bool {

@@ -17,17 +17,67 @@ pub struct Signer<'a> {
     pub algorithm: Algorithm,
 }
 
-impl Signer<'_> {
-    pub(crate) fn sign(&self, content: &impl Encode) -> Result<Vec<u8>> {
-        let content = content.to_der()?;
-        let signature = self.key.sign(self.algorithm, &content)?;
+impl<'a> Signer<'a> {
+    pub(crate) fn sign<T>(
+        &self,
+        encode: impl FnOnce(&Signatory<'a>) -> Result<Unsigned<T>>,
+    ) -> Result<T> {
+        let Self { name, key, algorithm } = *self;
+        let unsigned = encode(&Signatory { name, public_key: key.public_key(), algorithm })?;
+        let signature = key.sign(algorithm, unsigned.content())?;
+        unsigned.with_signature(&signature)
+    }
+}
+
+/// A [`Signer`] whose private key may be elsewhere.
+#[derive(Clone, Copy)]
+pub struct Signatory<'a> {
+    /// The signer's subject.
+    pub name: &'a Name,
+    /// The signer's public key.
+    pub public_key: &'a PublicKey,
+    /// An algorithm that fits the key.
+    pub algorithm: Algorithm,
+}
+
+/// Encoded content, which becomes a `T` with its signature.
+pub struct Unsigned<T> {
+    content: Vec<u8>,
+    algorithm: Algorithm,
+    finish: Box<dyn FnOnce(Vec<u8>) -> Result<T> + Send>,
+}
+
+impl Signatory<'_> {
+    /// `finish` gets the signed envelope as DER.
+    pub(crate) fn unsigned<T>(
+        &self,
+        content: Vec<u8>,
+        finish: impl FnOnce(Vec<u8>) -> Result<T> + Send + 'static,
+    ) -> Unsigned<T> {
+        Unsigned { content, algorithm: self.algorithm, finish: Box::new(finish) }
+    }
+}
+
+impl<T> Unsigned<T> {
+    /// The message to sign.
+    pub fn content(&self) -> &[u8] {
+        &self.content
+    }
+
+    /// The algorithm that the content names.
+    pub fn algorithm(&self) -> Algorithm {
+        self.algorithm
+    }
+
+    /// Adds the signature, without verifying it.
+    pub fn with_signature(self, signature: &[u8]) -> Result<T> {
         let signed = Signed {
-            content: AnyRef::from_der(&content)?,
+            content: AnyRef::from_der(&self.content)?,
             algorithm: self.algorithm.identifier()?,
-            signature: BitStringRef::from_bytes(&signature)?,
+            signature: BitStringRef::from_bytes(signature)?,
             certificates: None,
         };
-        Ok(signed.to_der()?)
+        (self.finish)(signed.to_der()?)
     }
 }
 

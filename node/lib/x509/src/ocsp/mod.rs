@@ -12,7 +12,7 @@ use asn1::{
     ResponseStatus, RevokedInfo, SingleRequest, SingleResponse, TbsRequest,
 };
 
-use crate::signed::Signed;
+use crate::signed::{Signatory, Signed, Unsigned};
 use crate::{Certificate, Error, Extension, Hash, Result, Serial, Signer, date_time, oid};
 
 /// The whole response to a malformed request.
@@ -155,6 +155,16 @@ pub fn respond(
     nonce: Option<Extension>,
     signer: &Signer<'_>,
 ) -> Result<Vec<u8>> {
+    signer.sign(|signer| unsigned_response(answers, nonce, signer))
+}
+
+/// Encodes a response for a signature that is made elsewhere.
+#[doc(hidden)]
+pub fn unsigned_response(
+    answers: &[(CertId, Answer)],
+    nonce: Option<Extension>,
+    signer: &Signatory<'_>,
+) -> Result<Unsigned<Vec<u8>>> {
     let time = |seconds| date_time(seconds).map(GeneralizedTime::from);
     let responses = answers.iter().map(|(id, answer)| {
         let status = match answer.status {
@@ -169,15 +179,17 @@ pub fn respond(
         Ok(SingleResponse { id: id.clone(), status, this_update, next_update, extensions: None })
     });
     let produced_at = answers.iter().map(|(_, answer)| answer.this_update).max().unwrap_or(0);
-    let signed = signer.sign(&ResponseData {
+    let content = ResponseData {
         version: None,
-        responder: ResponderId::Key(OctetString::new(signer.key.public_key().id())?),
+        responder: ResponderId::Key(OctetString::new(signer.public_key.id())?),
         produced_at: Any::encode_from(&time(produced_at)?)?,
         responses: responses.collect::<Result<_>>()?,
         extensions: nonce.map(|nonce| vec![nonce]),
-    })?;
-    let bytes = ResponseBytes { kind: oid::OCSP_BASIC, response: OctetString::new(signed)? };
-    Ok(OcspResponse { status: ResponseStatus::Successful, bytes: Some(bytes) }.to_der()?)
+    };
+    Ok(signer.unsigned(content.to_der()?, |signed| {
+        let bytes = ResponseBytes { kind: oid::OCSP_BASIC, response: OctetString::new(signed)? };
+        Ok(OcspResponse { status: ResponseStatus::Successful, bytes: Some(bytes) }.to_der()?)
+    }))
 }
 
 const CLOCK_SKEW_SECONDS_MAX: u64 = 300;

@@ -18,7 +18,7 @@ mod ocsp;
 mod revocations;
 
 use conclave_mount::effects::{CHANGES, CredentialKind, DELETES, LOGS_IN, SHOWS};
-use conclave_mount::internal::{Claim, Coverage};
+use conclave_mount::internal::{Claim, Coverage, NO_MANAGED_KEYS};
 use conclave_mount::{Context, EngineError, Router, delete, get, list, post};
 
 /// The most roles or CRLs that a login reads.
@@ -87,4 +87,5 @@ const COVERAGE: Coverage = Coverage {
     sync: Claim::NotApplicable("an auth method returns no secret"),
     pause: Claim::NotApplicable("it changes no external system"),
     password_check: Claim::NotApplicable("it keeps no credential of an external system"),
+    managed_keys: NO_MANAGED_KEYS,
 };

@@ -6,7 +6,7 @@ mod login;
 mod settings;
 
 use conclave_mount::effects::{CHANGES, DELETES, LOGS_IN, SHOWS};
-use conclave_mount::internal::{Claim, Coverage, Facts, Logins};
+use conclave_mount::internal::{Claim, Coverage, Facts, Logins, NO_MANAGED_KEYS};
 use conclave_mount::{Router, delete, get, list, post};
 use conclave_provider::{decode, delete_row, list_rows, read_row};
 
@@ -52,4 +52,5 @@ const COVERAGE: Coverage = Coverage {
     sync: Claim::NotApplicable("an auth method returns no secret"),
     pause: Claim::NotApplicable("it changes no external system"),
     password_check: Claim::NotApplicable("it keeps no credential of an external system"),
+    managed_keys: NO_MANAGED_KEYS,
 };

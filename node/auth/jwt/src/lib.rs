@@ -19,7 +19,7 @@ mod provider;
 mod remote_keys;
 
 use conclave_mount::effects::{CHANGES, DELETES, LOGS_IN, ROUTINE, SHOWS};
-use conclave_mount::internal::{Claim, Coverage, Facts, Logins};
+use conclave_mount::internal::{Claim, Coverage, Facts, Logins, NO_MANAGED_KEYS};
 use conclave_mount::{Router, delete, get, list, post};
 
 pub use remote_keys::RemoteKeys;
@@ -99,4 +99,5 @@ const COVERAGE: Coverage = Coverage {
     sync: Claim::NotApplicable("an auth method returns no secret"),
     pause: Claim::NotApplicable("it changes no external system"),
     password_check: Claim::NotApplicable("it never rotates its client secret"),
+    managed_keys: NO_MANAGED_KEYS,
 };

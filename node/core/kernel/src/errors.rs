@@ -37,12 +37,11 @@ pub(crate) fn no_handler(path: &str) -> Error {
 
 /// [`no_handler`] with an explanation, if the path belongs to a feature that only Vault has.
 pub(crate) fn unsupported_feature(path: &str) -> Option<Error> {
-    const FEATURES: [(&str, &str); 7] = [
+    const FEATURES: [(&str, &str); 6] = [
         ("identity/mfa/method/duo", "Duo is not supported; use TOTP"),
         ("identity/mfa/method/okta", "Okta is not supported; use TOTP"),
         ("identity/mfa/method/pingid", "PingID is not supported; use TOTP"),
         ("sys/mfa/method", "Step-up MFA is not supported; use identity/mfa/method/totp"),
-        ("sys/managed-keys", "Managed keys are not supported"),
         ("sys/policies/egp", "Sentinel is not supported; use conditions in ACL policies"),
         ("sys/policies/rgp", "Sentinel is not supported; use conditions in ACL policies"),
     ];

@@ -38,6 +38,7 @@ pub use crate::engine_host::failing::{FailingJob, visit_job_failures};
 pub use crate::engine_host::trial::admit_new_key;
 pub use crate::leases::failing::failing_revocations;
 pub use crate::login::names::Named;
+pub use crate::managed_keys::{ManagedKeys, bound_keys, set_managed_keys};
 pub use crate::operator::ca_step::CaStep;
 pub use crate::pipeline::internal::run_work;
 pub use crate::request_audit::background::log_expiry;

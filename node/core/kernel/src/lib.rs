@@ -63,6 +63,7 @@ pub mod spent_codes;
 mod activity;
 mod attachments;
 pub mod kernel;
+mod managed_keys;
 pub mod observer;
 pub mod plugins;
 mod trash_delay;

@@ -1,5 +1,7 @@
 //! What an engine does about each feature that spans all engines.
 
+use crate::managed_keys::BoundKeys;
+
 /// An engine's answer for each feature. It has no default and is exhaustive, so a new engine must
 /// answer for every feature, and a new feature needs an answer from every engine.
 ///
@@ -24,6 +26,9 @@ pub struct Coverage {
     /// [`Engine::check_password`](crate::Engine::check_password) tests the credentials that it keeps
     /// for an external system, before a paused cluster resumes.
     pub password_check: Claim,
+    /// Its keys can be on a device. Backups, drills, the trash, leak reports and the registry use the
+    /// hook to name the objects whose key the cluster does not hold.
+    pub managed_keys: Claim<BoundKeys>,
 }
 
 /// An engine's answer for one feature.

@@ -5,10 +5,18 @@ pub use conclave_ports::internal::is_future;
 pub use crate::coverage::{Claim, Coverage, SyncSource};
 pub use crate::declared::{facts_of, is_rotation, reads_previous, sync_source_of};
 pub use crate::facts::{Facts, Logins, LostMount, SettingsRow};
+pub use crate::managed_keys::NO_MANAGED_KEYS;
 pub use crate::meaning::Meaning;
 pub use crate::router::handler::Takes;
 pub use crate::set_back::SetBack;
 pub use crate::transfer::{SYNC_MARK, Transfer};
+
+/// Keys that never leave an HSM or a key service, and the interface that signs with any key.
+pub mod managed_keys {
+    pub use conclave_signer::internal::*;
+
+    pub use crate::managed_keys::{BoundKey, BoundKeys, FEATURE_LEVEL, bind, open};
+}
 
 /// The consequences of requests.
 pub mod consequence {

@@ -80,6 +80,7 @@ mod transfer;
 
 // What a handler gets and returns.
 mod context;
+mod host;
 mod request;
 
 // Request bodies, paths and responses.
@@ -128,6 +129,7 @@ mod token_fields;
 // The node's services.
 pub mod catalog;
 mod computed;
+mod managed_keys;
 mod workers;
 
 mod deprecated;
@@ -146,13 +148,14 @@ pub use conclave_base::{
     path, redact,
 };
 pub use conclave_wire::Hint;
-pub use context::{Context, Host, JOB_TIME_MAX, Plan, Services};
+pub use context::{Context, JOB_TIME_MAX, Services};
 #[doc(hidden)]
 #[expect(deprecated, reason = "released items stay reachable")]
 pub use deprecated::{Word, word};
 pub use duration::{format_duration, parse_duration};
 pub use engine::{Access, Class, Engine, Route, SWEEP_ROWS_MAX};
 pub use event::Event;
+pub use host::{Host, Plan};
 pub use http_head::HttpHead;
 pub use issue::{Issued, PendingIssue};
 pub use job_failure::JobFailure;

@@ -17,6 +17,7 @@
 //! trash/…                       what was deleted and can be restored; see the kernel's `trash`
 //! policy-history/…              earlier versions of policies; see `conclave-sys-api`
 //! password-policies/<name>      a password policy
+//! managed-keys/<name>           a key on an HSM or in a key service; see `conclave-sys-api`
 //! problem-dismissals            the problems that are hidden for a time; see `conclave-problems`
 //! identity/…                    entities, aliases and groups; see `conclave-identity`
 //! oidc/…                        identity tokens and the provider, see `conclave-oidc`
@@ -355,6 +356,12 @@ pub fn password_policy(name: &str) -> Path {
 /// The directory of password policies.
 pub fn password_policies() -> Path {
     path(&["password-policies"], false)
+}
+
+/// A managed key, or with an empty `name` their directory.
+#[doc(hidden)]
+pub fn managed_key(name: &str) -> Path {
+    path(&["managed-keys", name][..if name.is_empty() { 1 } else { 2 }], false)
 }
 
 /// A path below `identity/`.

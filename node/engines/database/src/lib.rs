@@ -46,7 +46,7 @@ mod sql;
 mod warnings;
 
 use conclave_mount::effects::{CHANGES, DELETES, Effects, READS, SHOWS, USES};
-use conclave_mount::internal::{Claim, Coverage, Facts, SyncSource};
+use conclave_mount::internal::{Claim, Coverage, Facts, NO_MANAGED_KEYS, SyncSource};
 use conclave_mount::{Router, delete, get, list, post};
 use conclave_provider::{confirmation, repair};
 
@@ -170,4 +170,5 @@ const COVERAGE: Coverage = Coverage {
     sync: Claim::Hook(SyncSource::STATIC_ROLES),
     pause: Claim::HOOK,
     password_check: Claim::HOOK,
+    managed_keys: NO_MANAGED_KEYS,
 };

@@ -2,7 +2,7 @@
 
 use std::sync::LazyLock;
 
-use conclave_mount::internal::{Claim, Coverage, Facts, SetBack, SyncSource};
+use conclave_mount::internal::{Claim, Coverage, Facts, NO_MANAGED_KEYS, SetBack, SyncSource};
 use conclave_mount::repair::LostRow;
 use conclave_mount::stored_secrets::StoredSecrets;
 use conclave_mount::trash::Trash;
@@ -144,4 +144,5 @@ const COVERAGE: Coverage = Coverage {
     sync: Claim::Hook(SyncSource::Secrets),
     pause: Claim::NotApplicable("it changes no external system"),
     password_check: Claim::NotApplicable("it keeps no credential of an external system"),
+    managed_keys: NO_MANAGED_KEYS,
 };

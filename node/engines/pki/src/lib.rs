@@ -32,7 +32,7 @@ mod fields;
 mod settings;
 mod syntax;
 
-use conclave_mount::internal::{Claim, Coverage, Facts, LostMount, SettingsRow};
+use conclave_mount::internal::{Claim, Coverage, Facts, LostMount, NO_MANAGED_KEYS, SettingsRow};
 use conclave_mount::{Operation, Router};
 
 /// The `pki` engine.
@@ -121,4 +121,5 @@ const COVERAGE: Coverage = Coverage {
     sync: Claim::NotApplicable("a private key is returned only once"),
     pause: Claim::NotApplicable("it changes no external system"),
     password_check: Claim::NotApplicable("it keeps no credential of an external system"),
+    managed_keys: NO_MANAGED_KEYS,
 };

@@ -20,7 +20,7 @@ mod options;
 
 use conclave_mount::effects::{CHANGES, CredentialKind, DELETES, Effects, SHOWS, USES};
 use conclave_mount::fields::DurationMs;
-use conclave_mount::internal::{Claim, Coverage, Facts, LostMount, SettingsRow};
+use conclave_mount::internal::{Claim, Coverage, Facts, LostMount, NO_MANAGED_KEYS, SettingsRow};
 use conclave_mount::{Operation, Router, delete, get, list, post};
 
 /// The secrets engine of type `ssh`.
@@ -145,4 +145,5 @@ const COVERAGE: Coverage = Coverage {
     sync: Claim::NotApplicable("it returns no stored credential"),
     pause: Claim::NotApplicable("it changes no external system"),
     password_check: Claim::NotApplicable("it keeps no credential of an external system"),
+    managed_keys: NO_MANAGED_KEYS,
 };

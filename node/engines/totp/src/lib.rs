@@ -8,7 +8,7 @@ pub mod import;
 mod keys;
 
 use conclave_mount::effects::{CHANGES, DELETES, SHOWS, USES};
-use conclave_mount::internal::{Claim, Coverage, Facts};
+use conclave_mount::internal::{Claim, Coverage, Facts, NO_MANAGED_KEYS};
 use conclave_mount::{Router, delete, get, list, post};
 
 /// The secrets engine of type `totp`.
@@ -44,4 +44,5 @@ const COVERAGE: Coverage = Coverage {
     sync: Claim::NotApplicable("a key is never returned again"),
     pause: Claim::NotApplicable("it changes no external system"),
     password_check: Claim::NotApplicable("it keeps no credential of an external system"),
+    managed_keys: NO_MANAGED_KEYS,
 };

@@ -15,7 +15,7 @@ mod text;
 mod tests;
 
 use conclave_mount::effects::{CHANGES, DELETES, EXPORTS, Effects, SHOWS, USES};
-use conclave_mount::internal::{Claim, Coverage, Facts, LostMount};
+use conclave_mount::internal::{Claim, Coverage, Facts, LostMount, NO_MANAGED_KEYS};
 use conclave_mount::{Endpoint, Operation, Router, delete, get, list, post};
 
 use routes::{backup, certificate, config, encrypt, export, keys, reserved, sign, tools};
@@ -179,4 +179,5 @@ const COVERAGE: Coverage = Coverage {
     sync: Claim::NotApplicable("its keys are used in place"),
     pause: Claim::NotApplicable("it changes no external system"),
     password_check: Claim::NotApplicable("it keeps no credential of an external system"),
+    managed_keys: NO_MANAGED_KEYS,
 };

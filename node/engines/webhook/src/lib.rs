@@ -9,7 +9,7 @@ mod lost;
 mod static_roles;
 
 use conclave_mount::effects::{ALL, CHANGES, DELETES, Effects, READS, SHOWS, USES};
-use conclave_mount::internal::{Claim, Coverage, SyncSource};
+use conclave_mount::internal::{Claim, Coverage, NO_MANAGED_KEYS, SyncSource};
 use conclave_mount::{Context, EngineError, Router, delete, get, list, post};
 use conclave_provider::{Secret, confirmation, delete_row, list_rows, read_row, repair};
 
@@ -87,6 +87,7 @@ const COVERAGE: Coverage = Coverage {
     sync: Claim::Hook(SyncSource::STATIC_ROLES),
     pause: Claim::HOOK,
     password_check: Claim::Manual("test the endpoint's accounts by hand"),
+    managed_keys: NO_MANAGED_KEYS,
 };
 
 #[cfg(test)]

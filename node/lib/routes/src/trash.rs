@@ -332,6 +332,8 @@ kinds! {
     Policy = "policy",
     PasswordPolicy = "password-policy",
     Quota = "quota",
+    /// The registration of a key on a device.
+    ManagedKey = "managed-key",
     TokenRole = "token-role",
     Entity = "entity",
     EntityAlias = "entity-alias",
@@ -440,7 +442,7 @@ impl Kind<'_> {
             Self::User => Family::User,
             Self::Role => Family::Role,
             Self::Object => Family::Rows,
-            Self::Environment | Self::Other(_) => Family::Other,
+            Self::Environment | Self::ManagedKey | Self::Other(_) => Family::Other,
         }
     }
 

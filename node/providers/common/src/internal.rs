@@ -1,7 +1,7 @@
 //! Items for the other crates of this workspace. They are outside the compatibility promise.
 
 use conclave_mount::internal::consequence::{Consequence, Kind, state};
-use conclave_mount::internal::{Claim, Coverage};
+use conclave_mount::internal::{Claim, Coverage, NO_MANAGED_KEYS};
 use conclave_mount::{Context, EngineError};
 use prost::Message;
 
@@ -14,6 +14,7 @@ pub const CLOUD_AUTH_COVERAGE: Coverage = Coverage {
     sync: Claim::NotApplicable("an auth method returns no secret"),
     pause: Claim::HOOK,
     password_check: Claim::Manual("test the credentials of plugins and clouds by hand"),
+    managed_keys: NO_MANAGED_KEYS,
 };
 
 /// The rows that mark the static roles with two accounts. A repair must ignore them. They outlive

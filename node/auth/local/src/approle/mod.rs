@@ -55,7 +55,7 @@ use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 use conclave_mount::effects::{CHANGES, CredentialKind, DELETES, Effects, LOGS_IN, SHOWS, USES};
-use conclave_mount::internal::{Claim, Coverage, Facts, Logins, SetBack};
+use conclave_mount::internal::{Claim, Coverage, Facts, Logins, NO_MANAGED_KEYS, SetBack};
 use conclave_mount::trash::Trash;
 use conclave_mount::{
     Class, Context, Engine, EngineError, MountOptions, Request, Response, Router, Storage,
@@ -259,4 +259,5 @@ const COVERAGE: Coverage = Coverage {
     sync: Claim::NotApplicable("an auth method returns no secret"),
     pause: Claim::NotApplicable("it changes no external system"),
     password_check: Claim::NotApplicable("it keeps no credential of an external system"),
+    managed_keys: NO_MANAGED_KEYS,
 };

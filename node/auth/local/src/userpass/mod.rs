@@ -28,7 +28,7 @@ use std::fmt;
 use std::sync::{Arc, LazyLock};
 
 use conclave_mount::effects::{CHANGES, DELETES, Effects, LOGS_IN, SHOWS};
-use conclave_mount::internal::{Claim, Coverage, Facts, Logins};
+use conclave_mount::internal::{Claim, Coverage, Facts, Logins, NO_MANAGED_KEYS};
 use conclave_mount::trash::Trash;
 use conclave_mount::{
     Class, Context, Engine, EngineError, MountOptions, Operation, Request, Response, Router,
@@ -159,4 +159,5 @@ const COVERAGE: Coverage = Coverage {
     sync: Claim::NotApplicable("an auth method returns no secret"),
     pause: Claim::NotApplicable("it changes no external system"),
     password_check: Claim::NotApplicable("it keeps no credential of an external system"),
+    managed_keys: NO_MANAGED_KEYS,
 };

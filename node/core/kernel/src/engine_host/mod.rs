@@ -15,6 +15,7 @@ use conclave_barrier::{NamespaceId, Transaction};
 use conclave_mount::catalog::{Launcher, Plugin, PluginType};
 use conclave_mount::effects::Detail;
 use conclave_mount::internal::UndoPeriod;
+use conclave_mount::internal::managed_keys::{Binding, ManagedKey, Selector};
 use conclave_mount::trash::Item;
 use conclave_mount::{
     Context, Entry, Host, JobFailure, ListPage, LoginDetails, MountKey, PendingIssue, Plan,
@@ -29,7 +30,7 @@ use crate::mounts::{MountRecord, MountStorage};
 use crate::observer::Deferred;
 use crate::pause::{Pause, Trigger};
 use crate::tokens::Caller;
-use crate::{Error, Kernel, events, identity, password_policy, restorable, trash};
+use crate::{Error, Kernel, events, identity, managed_keys, password_policy, restorable, trash};
 
 pub(crate) use job_report::printable;
 
@@ -417,6 +418,19 @@ impl Host for MountHost<'_> {
 
     fn plugin(&mut self, kind: PluginType, name: &str) -> Result<Plugin, Error> {
         crate::catalog::load(self.tx, kind, name)
+    }
+
+    fn bind_managed_key<'a>(
+        &'a mut self,
+        selector: Selector<'a>,
+    ) -> BoxFuture<'a, Result<ManagedKey, Error>> {
+        Box::pin(async move {
+            managed_keys::of(self.kernel)?.bind(self.kernel, self.tx, self.mount, selector).await
+        })
+    }
+
+    fn managed_key(&mut self, binding: &Binding) -> Result<ManagedKey, Error> {
+        managed_keys::of(self.kernel)?.open(self.kernel, self.tx, self.mount, binding)
     }
 
     fn require_feature_level(&self, level: u32, feature: &str) -> Result<(), Error> {

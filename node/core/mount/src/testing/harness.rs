@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use conclave_ports::{Clock, Ports, Rng, Spawn};
+use conclave_signer::internal::{Binding, ManagedKey, Selector};
 use futures::channel::oneshot;
 use futures::future::{BoxFuture, FutureExt, ready};
 use serde_json::Value;
@@ -48,6 +49,9 @@ pub struct Harness<E> {
     pub login: LoginDetails,
     /// The private lease data that was committed before the last [`Context::issue`] ran.
     pub intent: Option<Bytes>,
+    /// The managed keys that the mount may use.
+    #[doc(hidden)]
+    pub managed_keys: Vec<ManagedKey>,
     clock: Arc<TestPorts>,
     revisions: Revisions,
 }
@@ -78,6 +82,7 @@ impl<E: Engine> Harness<E> {
             feature_level: u32::MAX,
             login,
             intent,
+            managed_keys: Vec::new(),
             clock,
             revisions,
         }
@@ -299,6 +304,7 @@ impl<E: Engine> Harness<E> {
             login: LoginDetails::default(),
             issue: None,
             reply: None,
+            managed_keys: self.managed_keys.clone(),
         }
     }
 
@@ -343,6 +349,7 @@ struct Transaction {
     login: LoginDetails,
     issue: Option<PendingIssue>,
     reply: Option<Bytes>,
+    managed_keys: Vec<ManagedKey>,
 }
 
 impl Storage for Transaction {
@@ -414,6 +421,22 @@ impl Host for Transaction {
         ttl: Duration,
     ) -> BoxFuture<'a, Result<Zeroizing<String>, EngineError>> {
         ready(Ok(format!("identity-token:{audience}:{}", ttl.as_secs()).into())).boxed()
+    }
+
+    fn bind_managed_key<'a>(
+        &'a mut self,
+        selector: Selector<'a>,
+    ) -> BoxFuture<'a, Result<ManagedKey, EngineError>> {
+        let key = self.managed_keys.iter().find(|key| {
+            [Selector::Name(&key.binding().name), Selector::Id(&key.binding().id)]
+                .contains(&selector)
+        });
+        ready(key.cloned().ok_or_else(|| EngineError::invalid("no such managed key"))).boxed()
+    }
+
+    fn managed_key(&mut self, binding: &Binding) -> Result<ManagedKey, EngineError> {
+        let key = self.managed_keys.iter().find(|key| key.binding() == binding);
+        key.cloned().ok_or_else(|| EngineError::invalid("no such managed key"))
     }
 
     fn is_root_namespace(&self) -> bool {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
 
 use conclave_mount::catalog::Launcher;
-use conclave_mount::internal::{Claim, Coverage, Facts, facts_of};
+use conclave_mount::internal::{Claim, Coverage, Facts, NO_MANAGED_KEYS, facts_of};
 use conclave_mount::{Class, Engine, Network, Offline, Workers};
 
 use super::record::MountRecord;
@@ -119,6 +119,7 @@ impl Engine for External {
             sync: Claim::NotApplicable("reading from a plugin may create a credential"),
             pause: Claim::HOOK,
             password_check: Claim::Manual("test the credentials of plugins and clouds by hand"),
+            managed_keys: NO_MANAGED_KEYS,
         })
     }
 

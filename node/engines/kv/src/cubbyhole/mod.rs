@@ -11,7 +11,7 @@ mod tests;
 
 use std::sync::LazyLock;
 
-use conclave_mount::internal::{Claim, Coverage, Facts};
+use conclave_mount::internal::{Claim, Coverage, Facts, NO_MANAGED_KEYS};
 use conclave_mount::{Engine, EngineError, ErrorCode, MountOptions, Request, Router};
 
 use crate::unversioned;
@@ -71,4 +71,5 @@ const COVERAGE: Coverage = Coverage {
     sync: Claim::NotApplicable(REASON),
     pause: Claim::NotApplicable("it changes no external system"),
     password_check: Claim::NotApplicable("it keeps no credential of an external system"),
+    managed_keys: NO_MANAGED_KEYS,
 };

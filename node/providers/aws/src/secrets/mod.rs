@@ -9,7 +9,7 @@ pub(crate) mod static_roles;
 mod users;
 
 use conclave_mount::effects::{CHANGES, CredentialKind, DELETES, Effects, READS, SHOWS, USES};
-use conclave_mount::internal::{Claim, Coverage, Facts, SyncSource};
+use conclave_mount::internal::{Claim, Coverage, Facts, NO_MANAGED_KEYS, SyncSource};
 use conclave_mount::{RevocationInputs, Router, delete, get, list, post};
 use conclave_provider::rotation::{ROOT, run, start, undone};
 use conclave_provider::{confirmation, delete_row, list_rows, read_row, repair};
@@ -107,4 +107,5 @@ const COVERAGE: Coverage = Coverage {
     sync: Claim::Hook(SyncSource::STATIC_ROLES),
     pause: Claim::HOOK,
     password_check: Claim::Manual("test the credentials of plugins and clouds by hand"),
+    managed_keys: NO_MANAGED_KEYS,
 };

@@ -8,7 +8,7 @@ pub(crate) mod grant;
 pub mod import;
 
 use conclave_mount::effects::{CHANGES, DELETES, SHOWS, USES};
-use conclave_mount::internal::{Claim, Coverage, Facts};
+use conclave_mount::internal::{Claim, Coverage, Facts, NO_MANAGED_KEYS};
 use conclave_mount::{Context, EngineError, Hint, Response, Router, delete, get, list, post};
 use conclave_provider::rotation::{ROOT, delete_config, run, start, undone};
 use conclave_provider::{Setting, list_rows, repair, settings};
@@ -108,4 +108,5 @@ const COVERAGE: Coverage = Coverage {
     sync: Claim::NotApplicable("each credential has a lease of its own"),
     pause: Claim::HOOK,
     password_check: Claim::Manual("test the credentials of plugins and clouds by hand"),
+    managed_keys: NO_MANAGED_KEYS,
 };

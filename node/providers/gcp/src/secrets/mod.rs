@@ -11,7 +11,7 @@ pub(crate) mod policy;
 pub(crate) mod rollout;
 
 use conclave_mount::effects::{CHANGES, CredentialKind, DELETES, Effects, SHOWS, USES};
-use conclave_mount::internal::{Claim, Coverage, Facts};
+use conclave_mount::internal::{Claim, Coverage, Facts, NO_MANAGED_KEYS};
 use conclave_mount::{
     Context, EngineError, Json, Response, RevocationInputs, Router, delete, get, list, post,
 };
@@ -161,4 +161,5 @@ const COVERAGE: Coverage = Coverage {
     sync: Claim::NotApplicable("each request creates a token or a key"),
     pause: Claim::HOOK,
     password_check: Claim::Manual("test the credentials of plugins and clouds by hand"),
+    managed_keys: NO_MANAGED_KEYS,
 };

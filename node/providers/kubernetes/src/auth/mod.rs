@@ -6,7 +6,7 @@ mod role;
 mod login;
 
 use conclave_mount::effects::{CHANGES, DELETES, LOGS_IN, SHOWS};
-use conclave_mount::internal::{Claim, Coverage};
+use conclave_mount::internal::{Claim, Coverage, NO_MANAGED_KEYS};
 use conclave_mount::{Router, delete, get, list, post};
 
 /// The auth method of type `kubernetes`.
@@ -42,4 +42,5 @@ const COVERAGE: Coverage = Coverage {
     sync: Claim::NotApplicable("an auth method returns no secret"),
     pause: Claim::NotApplicable("it changes no external system"),
     password_check: Claim::Manual("test the credentials of plugins and clouds by hand"),
+    managed_keys: NO_MANAGED_KEYS,
 };

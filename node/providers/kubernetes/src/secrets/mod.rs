@@ -9,7 +9,7 @@ mod objects;
 pub mod import;
 
 use conclave_mount::effects::{CHANGES, DELETES, SHOWS, USES};
-use conclave_mount::internal::{Claim, Coverage};
+use conclave_mount::internal::{Claim, Coverage, NO_MANAGED_KEYS};
 use conclave_mount::{RevocationInputs, Router, delete, get, list, post};
 
 /// The secrets engine of type `kubernetes`.
@@ -56,4 +56,5 @@ const COVERAGE: Coverage = Coverage {
     sync: Claim::NotApplicable("each credential has a lease of its own"),
     pause: Claim::HOOK,
     password_check: Claim::Manual("test the credentials of plugins and clouds by hand"),
+    managed_keys: NO_MANAGED_KEYS,
 };

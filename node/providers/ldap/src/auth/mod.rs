@@ -7,7 +7,7 @@ mod lookup;
 pub(crate) mod mappings;
 
 use conclave_mount::effects::{CHANGES, DELETES, LOGS_IN, SHOWS};
-use conclave_mount::internal::{Claim, Coverage, Facts, Logins};
+use conclave_mount::internal::{Claim, Coverage, Facts, Logins, NO_MANAGED_KEYS};
 use conclave_mount::{Router, delete, get, list, post};
 use conclave_provider::{delete_row, list_rows, read_row, repair, rotation};
 
@@ -81,4 +81,5 @@ const COVERAGE: Coverage = Coverage {
     sync: Claim::NotApplicable("an auth method returns no secret"),
     pause: Claim::HOOK,
     password_check: Claim::HOOK,
+    managed_keys: NO_MANAGED_KEYS,
 };

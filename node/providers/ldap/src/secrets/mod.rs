@@ -15,7 +15,7 @@ mod restore;
 pub mod import;
 
 use conclave_mount::effects::{ALL, CHANGES, DELETES, READS, SHOWS, USES};
-use conclave_mount::internal::{Claim, Coverage, Facts, SyncSource};
+use conclave_mount::internal::{Claim, Coverage, Facts, NO_MANAGED_KEYS, SyncSource};
 use conclave_mount::{Context, Credential, EngineError, Lease, Router, delete, get, list, post};
 use conclave_provider::{confirmation, decode, delete_row, list_rows, read_row, repair, rotation};
 
@@ -163,4 +163,5 @@ const COVERAGE: Coverage = Coverage {
     }),
     pause: Claim::HOOK,
     password_check: Claim::HOOK,
+    managed_keys: NO_MANAGED_KEYS,
 };

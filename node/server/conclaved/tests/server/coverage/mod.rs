@@ -31,6 +31,7 @@ fn every_engine_has_a_coverage_and_a_sample() {
             sync: _,
             pause: _,
             password_check: _,
+            managed_keys: _,
         } = coverage;
     });
 }

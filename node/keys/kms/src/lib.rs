@@ -10,6 +10,9 @@ mod gcp;
 mod pkcs11;
 mod transit;
 
+mod formats;
+mod remote;
+
 use std::sync::Arc;
 
 use base64::Engine as _;

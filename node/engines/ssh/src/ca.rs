@@ -2,15 +2,16 @@
 
 use std::sync::Arc;
 
-use conclave_mount::{Context, EngineError, Hint, Raw, Response};
+use conclave_mount::internal::managed_keys::{self, Binding, Selector, SigningKey};
+use conclave_mount::{Context, EngineError, Hint, Json, Raw, Reply};
 use conclave_x509::{Hash, PrivateKey, pem};
 use schemars::JsonSchema;
-use serde::Deserialize;
-use serde_json::json;
+use serde::{Deserialize, Serialize};
 use ssh_key::PublicKey;
 use zeroize::Zeroize;
 
 use crate::keys::{self, internal};
+use crate::managed::{self, ManagedView};
 use crate::{issuers, trash};
 
 pub(crate) const ROW: &str = "config/ca";
@@ -19,6 +20,7 @@ pub(crate) const ROW: &str = "config/ca";
 #[derive(Clone, prost::Message)]
 #[prost(skip_debug)]
 pub(crate) struct CaRecord {
+    /// Empty if the key is managed.
     #[prost(bytes = "vec", tag = "1")]
     pub(crate) pkcs8: Vec<u8>,
     /// In `authorized_keys` format.
@@ -32,16 +34,32 @@ pub(crate) struct CaRecord {
     /// The wall time at which the mount got the key; 0 if it is unknown, as after a migration.
     #[prost(uint64, tag = "5")]
     pub(crate) created_ms: u64,
+    #[prost(message, optional, tag = "6")]
+    pub(crate) managed: Option<Binding>,
 }
 
 /// The parsed key.
 pub(crate) struct Authority {
     pub(crate) id: String,
     pub(crate) name: String,
-    pub(crate) key: PrivateKey,
+    key: Key,
     pub(crate) public_key: PublicKey,
     /// [`CaRecord::public_key`].
     pub(crate) public_text: String,
+}
+
+enum Key {
+    Software(SigningKey),
+    /// Each signature opens it anew, because its registration can change.
+    Managed(Binding),
+}
+
+#[derive(Serialize, JsonSchema)]
+pub(crate) struct CaView {
+    /// The public key, in `authorized_keys` format.
+    public_key: String,
+    #[serde(flatten)]
+    managed: Option<ManagedView>,
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -52,22 +70,22 @@ pub(crate) struct CaRequest {
     private_key: Option<String>,
     /// The public half of `private_key`. It is derived if omitted.
     public_key: Option<String>,
-    /// Generate a key if there is no `private_key`. Defaults to true.
+    /// Generate a key if there is no `private_key` or managed key. Defaults to true.
     generate_signing_key: Option<bool>,
     /// Type of a generated key: `rsa` (the default), `ec`, `ed25519`, or OpenSSH's name for one.
     #[schemars(transform = Hint::Essential(1))]
     key_type: Option<String>,
     /// Size of a generated key. Defaults to 4096 for RSA and 256 for EC.
     key_bits: Option<u32>,
-    /// Must be empty: managed keys are not supported.
+    /// The name of a managed key to sign with, instead of a stored key.
     managed_key_name: Option<String>,
-    /// Must be empty: managed keys are not supported.
+    /// The UUID of that managed key, instead of its name.
     managed_key_id: Option<String>,
 }
 
-pub(crate) async fn read(mut cx: Context<'_>) -> Result<Response, EngineError> {
+pub(crate) async fn read(mut cx: Context<'_>) -> Result<Json<CaView>, EngineError> {
     let ca: CaRecord = cx.load(ROW)?.ok_or_else(not_configured)?;
-    Response::json(&json!({"public_key": ca.public_key}))
+    Ok(Json(ca.view()))
 }
 
 pub(crate) async fn public_key(mut cx: Context<'_>) -> Result<Raw, EngineError> {
@@ -75,7 +93,10 @@ pub(crate) async fn public_key(mut cx: Context<'_>) -> Result<Raw, EngineError> 
     Ok(Raw::new("text/plain", ca.public_key.clone()))
 }
 
-pub(crate) async fn write(mut cx: Context<'_>, body: CaRequest) -> Result<Response, EngineError> {
+pub(crate) async fn write(
+    mut cx: Context<'_>,
+    body: CaRequest,
+) -> Result<Reply<CaView>, EngineError> {
     if cx.storage().contains(ROW)? {
         return Err(EngineError::invalid(
             "keys are already configured; delete them before reconfiguring",
@@ -84,7 +105,7 @@ pub(crate) async fn write(mut cx: Context<'_>, body: CaRequest) -> Result<Respon
     let (ca, warnings) = body.into_record(&mut cx).await?;
     issuers::check_is_new(&mut cx, &ca)?;
     cx.store(ROW, &ca)?;
-    Ok(Response { warnings, ..Response::json(&json!({"public_key": ca.public_key}))? })
+    Ok(Reply::new(&ca.view())?.with_warnings(warnings))
 }
 
 pub(crate) async fn delete(mut cx: Context<'_>) -> Result<(), EngineError> {
@@ -92,35 +113,48 @@ pub(crate) async fn delete(mut cx: Context<'_>) -> Result<(), EngineError> {
 }
 
 impl CaRequest {
-    /// Generates or parses the key. Also returns warnings.
+    /// Generates, parses or binds the key. Also returns warnings.
     pub(crate) async fn into_record(
         self,
         cx: &mut Context<'_>,
     ) -> Result<(CaRecord, Vec<String>), EngineError> {
         let given = |field: Option<String>| field.filter(|text| !text.is_empty());
-        if given(self.managed_key_name).or(given(self.managed_key_id)).is_some() {
-            return Err(EngineError::invalid("managed keys are not supported"));
-        }
+        let selector =
+            Selector::of(self.managed_key_name.as_deref(), self.managed_key_id.as_deref())?;
         cx.admit_new_key()?;
         let key_type = keys::key_type(self.key_type.as_deref(), self.key_bits);
-        let (mut ca, warnings) = match (given(self.private_key), given(self.public_key)) {
-            (Some(private), public) => {
+        // hvac and Terraform send the default type with every key.
+        let differs = |own| !key_type.as_ref().is_ok_and(|it| [keys::DEFAULT, own].contains(it));
+        let (mut ca, warnings) = match (selector, given(self.private_key), given(self.public_key)) {
+            (Some(_), Some(_), _) => {
+                return Err(EngineError::invalid("omit 'private_key' to use a managed key"));
+            }
+            (Some(selector), None, public) => {
+                let (ca, own_type) = managed::bind(cx, selector).await?;
+                let warnings = [
+                    (self.generate_signing_key == Some(true))
+                        .then(|| "'generate_signing_key' has no effect on a managed key".into()),
+                    public.as_deref().and_then(keys::unused_keys),
+                    differs(own_type).then(|| {
+                        "'key_type' and 'key_bits' have no effect on a managed key".into()
+                    }),
+                ];
+                (ca.confirm(public, "the managed key")?, warnings)
+            }
+            (None, Some(private), public) => {
                 let key = keys::parse_private(&private).map_err(|error| {
                     EngineError::invalid(format!("invalid 'private_key': {error}"))
                 })?;
-                // hvac and Terraform send the default type with every key.
-                let differs =
-                    !key_type.is_ok_and(|it| [keys::DEFAULT, key.key_type()].contains(&it));
                 let warnings = [
                     pem::unused("private_key", &private, "PRIVATE KEY", 1),
                     public.as_deref().and_then(keys::unused_keys),
-                    differs.then(|| {
+                    differs(key.key_type()).then(|| {
                         "'key_type' and 'key_bits' have no effect on an imported key".into()
                     }),
                 ];
                 (CaRecord::with_public_key(&key, public)?, warnings)
             }
-            (None, None) if self.generate_signing_key != Some(false) => {
+            (None, None, None) if self.generate_signing_key != Some(false) => {
                 let key_type = key_type?;
                 let generate = move || {
                     CaRecord::new(&PrivateKey::generate(key_type).map_err(internal)?).map(Arc::new)
@@ -128,7 +162,7 @@ impl CaRequest {
                 let ca = cx.once((), cx.blocking(generate)).await?;
                 (Arc::unwrap_or_clone(ca), [keys::unused_bits(key_type, self.key_bits), None, None])
             }
-            (None, _) => {
+            (None, None, _) => {
                 return Err(EngineError::invalid(
                     "'private_key' is required with 'public_key' or with generate_signing_key=false",
                 ));
@@ -141,13 +175,33 @@ impl CaRequest {
 
 impl Authority {
     pub(crate) fn parse(ca: CaRecord) -> Result<Self, EngineError> {
+        let key = match &ca.managed {
+            Some(binding) => Key::Managed(binding.clone()),
+            None => {
+                let key = PrivateKey::from_der(&ca.pkcs8).map_err(internal)?;
+                Key::Software(SigningKey::software(key.into()))
+            }
+        };
         Ok(Self {
             id: ca.id(),
             name: ca.name.clone(),
-            key: PrivateKey::from_der(&ca.pkcs8).map_err(internal)?,
+            key,
             public_key: keys::parse_public(&ca.public_key)?,
             public_text: ca.public_key.clone(),
         })
+    }
+
+    /// The key that signs. Opening a managed key does not contact its device.
+    pub(crate) fn open(&self, cx: &mut Context<'_>) -> Result<SigningKey, EngineError> {
+        match &self.key {
+            Key::Software(key) => Ok(key.clone()),
+            Key::Managed(binding) => SigningKey::managed(managed_keys::open(cx, binding)?),
+        }
+    }
+
+    pub(crate) fn binding(&self) -> Option<&Binding> {
+        let Key::Managed(binding) = &self.key else { return None };
+        Some(binding)
     }
 }
 
@@ -159,28 +213,35 @@ impl CaRecord {
     fn new(key: &PrivateKey) -> Result<Self, EngineError> {
         let public_key =
             keys::to_openssh(key).map_err(internal)?.public_key().to_openssh().map_err(internal)?;
-        let (pkcs8, public_key) = (key.pkcs8().map_err(internal)?.to_vec(), public_key + "\n");
-        Ok(Self { pkcs8, public_key, given_id: String::new(), name: String::new(), created_ms: 0 })
+        let mut ca = Self::default();
+        (ca.pkcs8, ca.public_key) = (key.pkcs8().map_err(internal)?.to_vec(), public_key + "\n");
+        Ok(ca)
     }
 
-    /// Checks `public`, and keeps its comment.
     pub(crate) fn with_public_key(
         key: &PrivateKey,
         public: Option<String>,
     ) -> Result<Self, EngineError> {
-        let mut ca = Self::new(key)?;
-        if let Some(public) = public {
-            if keys::parse_public(&public)? != keys::parse_public(&ca.public_key)? {
-                return Err(EngineError::invalid("'public_key' does not belong to 'private_key'"));
-            }
-            // Terraform compares what it reads back, including the comment.
-            if public.starts_with(ca.public_key.trim_end())
-                && public.trim_end().lines().count() == 1
-            {
-                ca.public_key = public;
-            }
+        Self::new(key)?.confirm(public, "'private_key'")
+    }
+
+    /// Checks `public`, and keeps its comment. `source` names the key in the error.
+    fn confirm(mut self, public: Option<String>, source: &str) -> Result<Self, EngineError> {
+        let Some(public) = public else { return Ok(self) };
+        if keys::parse_public(&public)? != keys::parse_public(&self.public_key)? {
+            return Err(EngineError::invalid(format!("'public_key' does not belong to {source}")));
         }
-        Ok(ca)
+        // Terraform compares what it reads back, including the comment.
+        if public.starts_with(self.public_key.trim_end()) && public.trim_end().lines().count() == 1
+        {
+            self.public_key = public;
+        }
+        Ok(self)
+    }
+
+    fn view(&self) -> CaView {
+        let managed = self.managed.as_ref().map(ManagedView::new);
+        CaView { public_key: self.public_key.clone(), managed }
     }
 
     /// The issuer's ID. It is derived from the public key, unless another system chose it.

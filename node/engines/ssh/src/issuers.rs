@@ -4,6 +4,7 @@
 
 use std::sync::Arc;
 
+use conclave_mount::internal::managed_keys::BoundKey;
 use conclave_mount::{
     Change, Context, EngineError, Hint, Json, Raw, Reply, Response, Storage, UndoneChanges,
 };
@@ -12,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, json};
 
 use crate::ca::{self, Authority, CaRecord, CaRequest};
+use crate::managed::ManagedView;
 use crate::trash;
 
 /// The level that introduced issuers and the roles' `issuer_ref`.
@@ -28,6 +30,8 @@ pub(crate) struct IssuerView {
     issuer_name: String,
     /// Its public key, in `authorized_keys` format.
     public_key: String,
+    #[serde(flatten)]
+    managed: Option<ManagedView>,
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -47,8 +51,12 @@ pub(crate) async fn list(mut cx: Context<'_>) -> Result<Response, EngineError> {
     let mut info = Map::new();
     for (row, ca) in all(&mut cx)? {
         let is_default = row == ca::ROW;
-        let view =
+        let mut view =
             json!({"is_default": is_default, "issuer_name": ca.name, "public_key": ca.public_text});
+        if let Some(binding) = ca.binding() {
+            view["managed_key_name"] = binding.name.as_str().into();
+            view["managed_key_id"] = binding.id.as_str().into();
+        }
         info.insert(ca.id.clone(), view);
     }
     if info.is_empty() {
@@ -119,17 +127,33 @@ pub(crate) fn undone(
     storage: &mut dyn Storage,
     undone: &mut UndoneChanges,
 ) -> Result<(), EngineError> {
-    let mut report = |path: &str, record: &CaRecord| {
+    visit(storage, |path, record| {
         if record.created_ms > undone.backup_wall_ms() {
-            undone.add(Change::KeyVersions, path);
+            undone.add(Change::KeyVersions, &path);
         }
-    };
+    })
+}
+
+/// Lists the issuers whose key is on a device.
+pub(crate) fn bound_keys(storage: &mut dyn Storage) -> Result<Vec<BoundKey>, EngineError> {
+    let mut bound = Vec::new();
+    visit(storage, |object, record| {
+        bound.extend(record.managed.clone().map(|binding| BoundKey { object, binding }));
+    })?;
+    Ok(bound)
+}
+
+/// Calls `visitor` with each issuer and the path that reads it.
+fn visit(
+    storage: &mut dyn Storage,
+    mut visitor: impl FnMut(String, &CaRecord),
+) -> Result<(), EngineError> {
     if let Some(default) = storage.load::<CaRecord>(ca::ROW)? {
-        report(ca::ROW, &default);
+        visitor(ca::ROW.into(), &default);
     }
     UndoneChanges::each_row(storage, DIRECTORY, |id, record: CaRecord| {
         let reference = if record.name.is_empty() { id } else { &record.name };
-        report(&format!("issuer/{reference}"), &record);
+        visitor(format!("issuer/{reference}"), &record);
     })
 }
 
@@ -229,7 +253,8 @@ fn missing(reference: &str) -> EngineError {
 
 fn view(record: &CaRecord) -> IssuerView {
     let (issuer_name, public_key) = (record.name.clone(), record.public_key.clone());
-    IssuerView { issuer_id: record.id(), issuer_name, public_key }
+    let managed = record.managed.as_ref().map(ManagedView::new);
+    IssuerView { issuer_id: record.id(), issuer_name, public_key, managed }
 }
 
 pub(crate) fn row(record: &CaRecord) -> String {

@@ -7,7 +7,7 @@ use der::asn1::{AnyRef, UintRef};
 use der::{Decode, Encode};
 use num_bigint::BigUint;
 use ssh_key::private::{EcdsaKeypair, Ed25519Keypair, KeypairData, RsaKeypair, RsaPrivateKey};
-use ssh_key::public::{EcdsaPublicKey, KeyData, RsaPublicKey};
+use ssh_key::public::{EcdsaPublicKey, Ed25519PublicKey, KeyData, RsaPublicKey};
 use ssh_key::{EcdsaCurve, Mpint, PublicKey};
 use zeroize::Zeroizing;
 
@@ -152,6 +152,25 @@ fn pkcs1(pair: &RsaKeypair) -> Result<Vec<u8>, Failure> {
     let (dp, dq) = exponent(p).zip(exponent(q)).ok_or("its primes are invalid")?;
     let fields: [&[u8]; 9] = [&[0], n, e, d, p, q, &dp, &dq, inverse];
     Ok(fields.into_iter().map(UintRef::new).collect::<Result<Vec<_>, _>>()?.to_der()?)
+}
+
+/// The same public key in OpenSSH's form.
+pub(crate) fn public_to_openssh(
+    key: &conclave_x509::PublicKey,
+    key_type: KeyType,
+) -> Result<PublicKey, Failure> {
+    let data = match key_type {
+        KeyType::Rsa(_) => {
+            let [n, e] = Vec::<AnyRef<'_>>::from_der(key.as_bytes())?[..] else {
+                return Err("the RSA public key is malformed".into());
+            };
+            let (n, e) = (Mpint::from_bytes(n.value())?, Mpint::from_bytes(e.value())?);
+            KeyData::Rsa(RsaPublicKey::new(e, n)?)
+        }
+        KeyType::Ed25519 => KeyData::Ed25519(Ed25519PublicKey(key.as_bytes().try_into()?)),
+        _ => KeyData::Ecdsa(EcdsaPublicKey::from_sec1_bytes(key.as_bytes())?),
+    };
+    Ok(data.into())
 }
 
 /// The same key in OpenSSH's form.

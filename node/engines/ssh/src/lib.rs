@@ -5,6 +5,7 @@
 
 mod ca;
 mod issuers;
+mod managed;
 mod repair;
 mod roles;
 mod trash;
@@ -20,7 +21,7 @@ mod options;
 
 use conclave_mount::effects::{CHANGES, CredentialKind, DELETES, Effects, SHOWS, USES};
 use conclave_mount::fields::DurationMs;
-use conclave_mount::internal::{Claim, Coverage, Facts, LostMount, NO_MANAGED_KEYS, SettingsRow};
+use conclave_mount::internal::{Claim, Coverage, Facts, LostMount, SettingsRow};
 use conclave_mount::{Operation, Router, delete, get, list, post};
 
 /// The secrets engine of type `ssh`.
@@ -30,7 +31,7 @@ pub fn engine() -> Router {
         .with_facts(facts())
         .serving([
             get("config/ca", "Read the CA's public key.", ca::read).does(SHOWS),
-            post("config/ca", "Generate or import the CA key.", ca::write)
+            post("config/ca", "Generate, import or bind the CA key.", ca::write)
                 .does(CHANGES.secret(&["private_key"])),
             delete("config/ca", "Delete the CA key.", ca::delete).does(DELETES_CA),
             get("public_key", "Read the CA's public key as text.", ca::public_key)
@@ -77,7 +78,7 @@ pub fn engine() -> Router {
                 .does(CHANGES.on("issuer/:issuer_name").secret(&["private_key"])),
             get("issuer/:issuer_ref", "Read an issuer.", issuers::read).does(SHOWS),
             post("issuer/:issuer_ref", "Rename an issuer.", issuers::rename).does(CHANGES),
-            delete("issuer/:issuer_ref", "Delete an issuer and its key.", issuers::delete)
+            delete("issuer/:issuer_ref", "Delete an issuer and its stored key.", issuers::delete)
                 .does(DELETES_CA),
             get("issuer/:issuer_ref/public_key", "Read a public key as text.", issuers::public_key)
                 .does(SHOWS.on("issuer/:issuer_ref"))
@@ -145,5 +146,5 @@ const COVERAGE: Coverage = Coverage {
     sync: Claim::NotApplicable("it returns no stored credential"),
     pause: Claim::NotApplicable("it changes no external system"),
     password_check: Claim::NotApplicable("it keeps no credential of an external system"),
-    managed_keys: NO_MANAGED_KEYS,
+    managed_keys: Claim::Hook(issuers::bound_keys),
 };

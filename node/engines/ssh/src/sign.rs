@@ -108,7 +108,7 @@ pub(crate) async fn issue(
     let claims = body.claims.check(&mut cx, &role, &mut warnings)?;
     check_key(&role, &Family::of_type(key_type))?;
     // Fails without a CA, before a key is generated in vain.
-    issuers::load(&mut cx, &role.issuer_ref)?;
+    issuers::load(&mut cx, &role.issuer_ref)?.open(&mut cx)?;
     let generate = move || {
         keys::to_openssh(&PrivateKey::generate(key_type).map_err(internal)?).map_err(internal)
     };
@@ -149,13 +149,14 @@ async fn certify(
         })?;
     }
     let ca = issuers::load(cx, &role.issuer_ref)?;
-    if role.algorithm_signer.starts_with("rsa") && !matches!(ca.key.key_type(), KeyType::Rsa(_)) {
+    let signer = ca.open(cx)?;
+    if role.algorithm_signer.starts_with("rsa") && !matches!(signer.key_type(), KeyType::Rsa(_)) {
         warnings.push("the role's 'algorithm_signer' has no effect: the CA key is not RSA".into());
     }
-    if ca.key.key_type().bits() >= 4096 {
+    if signer.as_software().is_some() && signer.key_type().bits() >= 4096 {
         cx.offload().await;
     }
-    let signed_key = claims.sign(key, &ca, &role.algorithm_signer).map_err(internal)?;
+    let signed_key = claims.sign(key, (&ca.public_key, &signer), &role.algorithm_signer).await?;
     Ok(Signed { serial_number: format!("{:x}", claims.serial), signed_key })
 }
 

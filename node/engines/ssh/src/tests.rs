@@ -1,5 +1,7 @@
 //! The engine through its API. The end-to-end tests check signatures with OpenSSH.
 
+mod managed;
+
 use std::time::Duration;
 
 use conclave_mount::testing::{Harness, block_on};
@@ -367,6 +369,8 @@ fn golden_layouts() {
     assert_eq!(hex::encode(ca.encode_to_vec()), "0a01011201701a016922016e");
     ca.created_ms = 7;
     assert_eq!(hex::encode(ca.encode_to_vec()), "0a01011201701a016922016e2807");
+    ca.managed.get_or_insert_default().name = "m".into();
+    assert_eq!(hex::encode(ca.encode_to_vec()), "0a01011201701a016922016e280732030a016d");
     let stored = "0a014112014218012201442801320146380140014801500158016001680170017a014f82010150\
         8a01030a0151920101529a01030a0153a00101aa01080a015512030a0101b2010156b80117c001\
         18c80119d201015ada01017ae0011c";

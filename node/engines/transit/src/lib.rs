@@ -1,4 +1,4 @@
-//! The transit secrets engine: encryption and signing with keys that stay in the cluster.
+//! The transit secrets engine: encryption and signing with keys that stay in the cluster or on a device.
 //!
 //! Ciphertexts, signatures, key derivation and backups use Vault's formats, so a key can move
 //! between the two. Operations that only use a key are read-only, and every node serves them.
@@ -15,7 +15,7 @@ mod text;
 mod tests;
 
 use conclave_mount::effects::{CHANGES, DELETES, EXPORTS, Effects, SHOWS, USES};
-use conclave_mount::internal::{Claim, Coverage, Facts, LostMount, NO_MANAGED_KEYS};
+use conclave_mount::internal::{Claim, Coverage, Facts, LostMount};
 use conclave_mount::{Endpoint, Operation, Router, delete, get, list, post};
 
 use routes::{backup, certificate, config, encrypt, export, keys, reserved, sign, tools};
@@ -80,14 +80,12 @@ pub fn engine() -> Router {
         .held_in_trial("rotate/:name")
         .with_trash(&key::trash::DeletedKeys)
         .with_undone_changes(key::store::undone)
-        .repairs("repaired/:name", |_, lost| {
-            lost.ignore();
-            Ok(())
-        })
+        .repairs("repaired/:name", key::repair::ignore)
+        .repairs("bound/:name", key::repair::ignore)
         .repairs("keys/:name", key::repair::key)
         .repairs("restore/keys/:name", key::trimmed::restore)
         .repairs("trash/keys/:name/:id", key::repair::deleted_key)
-        .repairs("trash/keys/:name/trim/:id", key::undo_trim::ignore_lost)
+        .repairs("trash/keys/:name/trim/:id", key::repair::ignore)
         .repairs("archive/:name/:page", key::repair::page)
         .repairs(routes::import::WRAPPING_ROW, key::repair::wrapping_key)
 }
@@ -98,12 +96,13 @@ fn key_routes() -> impl IntoIterator<Item = Endpoint> {
         get("keys/:name", "Read a key's settings and public keys.", keys::read).does(SHOWS),
         post("keys/:name", "Create a key.", keys::create).does(CHANGES),
         delete("keys/:name", "Delete a key.", keys::delete).does(
-            DELETES.removing_key("without this key, nothing that it encrypted can be decrypted"),
+            DELETES
+                .removing_key("without this key, nothing that it encrypted can be decrypted here"),
         ),
         post("keys/:name/config", "Change a key's settings.", keys::configure)
             .does(CHANGES_KEY)
             .controls(),
-        post("keys/:name/rotate", "Generate a new key version.", keys::rotate)
+        post("keys/:name/rotate", "Add a key version.", keys::rotate)
             .does(CHANGES_KEY.rotating())
             .controls(),
         post("keys/:name/trim", "Delete old key versions.", keys::trim)
@@ -179,5 +178,5 @@ const COVERAGE: Coverage = Coverage {
     sync: Claim::NotApplicable("its keys are used in place"),
     pause: Claim::NotApplicable("it changes no external system"),
     password_check: Claim::NotApplicable("it keeps no credential of an external system"),
-    managed_keys: NO_MANAGED_KEYS,
+    managed_keys: Claim::Hook(key::managed::bound_keys),
 };

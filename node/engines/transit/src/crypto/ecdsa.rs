@@ -61,7 +61,12 @@ impl Curve {
         if !jws {
             return Ok(signature.as_ref().to_vec());
         }
-        let fixed = der::read_integers(signature.as_ref()).and_then(|[r, s]| {
+        self.to_jws(signature.as_ref())
+    }
+
+    /// Converts a DER signature to `r || s`.
+    pub(crate) fn to_jws(self, signature: &[u8]) -> Result<Vec<u8>, EngineError> {
+        let fixed = der::read_integers(signature).and_then(|[r, s]| {
             Some([der::left_pad(&r, self.length())?, der::left_pad(&s, self.length())?].concat())
         });
         fixed.ok_or_else(|| EngineError::internal("transit: malformed ECDSA signature"))

@@ -169,7 +169,7 @@ fn verify_natively(
 }
 
 /// The library signs no raw input, so `hash_algorithm=none` needs a `DigestInfo` that it can rebuild.
-fn split_digest_info(input: &[u8]) -> Result<(Hash, &[u8]), EngineError> {
+pub(crate) fn split_digest_info(input: &[u8]) -> Result<(Hash, &[u8]), EngineError> {
     let split = NATIVE.iter().find_map(|&(hash, _)| {
         let digest = &input[input.len().checked_sub(hash.length())?..];
         (rsa_padding::digest_info(hash, digest) == input).then_some((hash, digest))

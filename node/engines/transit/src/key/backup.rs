@@ -274,6 +274,12 @@ impl Policy {
     fn settings(&self) -> Result<Settings, EngineError> {
         let kind =
             self.kind().ok_or_else(|| EngineError::invalid("its key type is not supported"))?;
+        if kind == Kind::Managed {
+            return Err(EngineError::invalid(
+                "a copy of a managed key is not supported; register the key on its device, and \
+                 create this one with type=managed_key",
+            ));
+        }
         if self.soft_deleted == Some(true) {
             return Err(EngineError::invalid("the key is soft-deleted"));
         }

@@ -16,6 +16,8 @@ pub(crate) enum Kind {
     Ecdsa(Curve),
     Rsa(KeySize),
     MlDsa(ParameterSet),
+    /// A key whose versions are on devices. A version has this kind only if it is symmetric.
+    Managed,
 }
 
 /// A parameter set of ML-DSA (FIPS 204).
@@ -69,11 +71,11 @@ impl Kind {
     }
 
     pub(crate) fn encrypts(self) -> bool {
-        matches!(self, Self::Aead(_) | Self::Rsa(_))
+        matches!(self, Self::Aead(_) | Self::Rsa(_) | Self::Managed)
     }
 
     pub(crate) fn signs(self) -> bool {
-        !matches!(self, Self::Aead(_) | Self::Hmac)
+        !matches!(self, Self::Aead(_) | Self::Hmac | Self::Managed)
     }
 
     pub(crate) fn derives(self) -> bool {
@@ -83,7 +85,7 @@ impl Kind {
     /// An algorithm that parses this type's public keys. For RSA it verifies nothing.
     pub(crate) fn verification(self) -> Option<&'static dyn VerificationAlgorithm> {
         Some(match self {
-            Self::Aead(_) | Self::Hmac => return None,
+            Self::Aead(_) | Self::Hmac | Self::Managed => return None,
             Self::Ed25519 => &signature::ED25519,
             Self::Ecdsa(curve) => curve.verification(),
             Self::Rsa(_) => &signature::RSA_PKCS1_2048_8192_SHA256,
@@ -116,7 +118,7 @@ impl ParameterSet {
 const ML_DSA: &str = "ml-dsa";
 
 /// Stored name, number in backups, and type. The first is the default.
-static KINDS: [(&str, u32, Kind); 14] = [
+static KINDS: [(&str, u32, Kind); 15] = [
     ("aes256-gcm96", 0, Kind::Aead(&aead::AES_256_GCM)),
     ("aes128-gcm96", 8, Kind::Aead(&aead::AES_128_GCM)),
     ("chacha20-poly1305", 5, Kind::Aead(&aead::CHACHA20_POLY1305)),
@@ -131,4 +133,5 @@ static KINDS: [(&str, u32, Kind); 14] = [
     ("ml-dsa-44", 14, Kind::MlDsa(ParameterSet::Dsa44)),
     ("ml-dsa-65", 14, Kind::MlDsa(ParameterSet::Dsa65)),
     ("ml-dsa-87", 14, Kind::MlDsa(ParameterSet::Dsa87)),
+    ("managed_key", 10, Kind::Managed),
 ];

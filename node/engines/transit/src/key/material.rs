@@ -18,6 +18,7 @@ pub(crate) fn make(kind: Kind, hmac_bytes: u64) -> Result<VersionRecord, EngineE
     let secret = match kind {
         Kind::Aead(algorithm) => make_secret(algorithm.key_len())?,
         Kind::Hmac => make_secret(check_hmac_size(hmac_bytes)?)?,
+        Kind::Managed => return Err(kind.lacks("key generation")),
         Kind::Ed25519 | Kind::MlDsa(_) => make_secret(SEED_BYTES)?,
         Kind::Ecdsa(curve) => EcdsaKeyPair::generate(curve.signing())
             .and_then(|pair| Ok(copy(pair.to_pkcs8v1()?.as_ref())))
@@ -130,6 +131,7 @@ fn pkcs8(key: &impl AsDer<Pkcs8V1Der<'static>>) -> Result<Secret, Unspecified> {
 fn normalize(kind: Kind, key: &[u8]) -> Result<(Secret, Vec<u8>), Unspecified> {
     Ok(match kind {
         Kind::Aead(algorithm) if key.len() != algorithm.key_len() => return Err(Unspecified),
+        Kind::Managed => return Err(Unspecified),
         Kind::Aead(_) | Kind::Hmac => (copy(key), Vec::new()),
         Kind::Ed25519 => {
             let pair = ed25519(key)?;
@@ -174,7 +176,7 @@ fn has_size(kind: Kind, public: &[u8]) -> bool {
 }
 
 /// A version that has only an HMAC key.
-fn blank() -> Result<VersionRecord, EngineError> {
+pub(super) fn blank() -> Result<VersionRecord, EngineError> {
     let mut version = VersionRecord::default();
     version.hmac_key = make_secret(32)?.to_vec();
     Ok(version)

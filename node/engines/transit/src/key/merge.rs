@@ -141,6 +141,10 @@ impl WholeKey {
         self.versions.values()
     }
 
+    pub(super) fn twin_versions(&self) -> impl Iterator<Item = &VersionRecord> {
+        self.twins.values().flatten().map(|twin| &twin.latest)
+    }
+
     /// Whether this key stores the version in either form.
     pub(super) fn holds(&self, version: &VersionRecord) -> bool {
         self.has_version(version) || self.twin(version).is_some()
@@ -171,6 +175,7 @@ impl WholeKey {
         let mut twin = KeyRecord { settings, latest: version.clone() };
         twin.latest.certificates.clear();
         let (number, own) = (version.number, &mut self.key.settings);
+        own.has_managed_twins |= version.managed.is_some();
         if let Err(index) = own.twins.binary_search(&number) {
             own.twins.insert(index, number);
         }

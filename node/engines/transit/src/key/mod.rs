@@ -7,6 +7,8 @@ pub(crate) mod store;
 pub(crate) mod trash;
 pub(crate) mod undo_trim;
 
+mod devices;
+pub(crate) mod managed;
 pub(crate) mod material;
 mod ring;
 mod version;
@@ -16,7 +18,8 @@ mod merge;
 pub(crate) mod repair;
 pub(crate) mod trimmed;
 
+pub(crate) use devices::{Devices, is_callers_fault};
 pub(crate) use kind::Kind;
 pub(crate) use record::{ConfigRecord, Event, KeyRecord, PageRecord, Settings, VersionRecord};
 pub(crate) use ring::Keyring;
-pub(crate) use version::{CipherOptions, SignOptions, Version};
+pub(crate) use version::{CipherOptions, OpenChoices, SignOptions, Version};

@@ -2,10 +2,11 @@
 
 use aws_lc_rs::constant_time::verify_slices_are_equal;
 use conclave_mount::EngineError;
+use conclave_mount::internal::managed_keys::Binding;
 use prost::Message;
 use zeroize::ZeroizeOnDrop;
 
-use super::Kind;
+use super::{Kind, managed};
 
 /// The row `keys/NAME`. It holds the latest version, so most requests read one row.
 #[derive(Clone, Message)]
@@ -94,6 +95,12 @@ pub(crate) struct Settings {
     /// not set it again.
     #[prost(uint64, tag = "22")]
     pub(crate) lowered_from: u64,
+    /// A key of the kind `managed_key` was created with the type of its versions, and shows that.
+    #[prost(bool, tag = "23")]
+    pub(crate) shows_version_type: bool,
+    /// Whether a twin on a device was ever added.
+    #[prost(bool, tag = "24")]
+    pub(crate) has_managed_twins: bool,
 }
 
 /// An epoch. Its number alone recurs when a backup is restored into a new cluster. The default
@@ -148,6 +155,25 @@ pub(crate) struct VersionRecord {
     /// Restored from Vault's convergent scheme 2, in which the context is the key for the nonce.
     #[prost(bool, tag = "7")]
     pub(crate) legacy_convergent: bool,
+    /// Set instead of `secret` if the key is on a device. `hmac_key` then only identifies the
+    /// version, for repairs.
+    #[prost(message, optional, boxed, tag = "8")]
+    #[zeroize(skip)]
+    pub(crate) managed: Option<Box<ManagedRecord>>,
+}
+
+/// What a version stores of a managed key.
+#[derive(Clone, Message)]
+pub(crate) struct ManagedRecord {
+    #[prost(message, required, tag = "1")]
+    pub(crate) binding: Binding,
+    /// The digest size in bits, if the device signs with one algorithm only. It is stored so that
+    /// verification has the same defaults as signing, without the registry.
+    #[prost(uint32, tag = "2")]
+    pub(crate) only_hash_bits: u32,
+    /// Whether that algorithm is RSA with PKCS #1 v1.5 padding.
+    #[prost(bool, tag = "3")]
+    pub(crate) only_pkcs1: bool,
 }
 
 /// The row `repaired/NAME`. It identifies the key that a repair wrote, so that a node with a longer
@@ -187,7 +213,9 @@ impl Settings {
 
     /// The settings of a new key.
     pub(crate) fn new(kind: Kind, derived: bool, convergent: bool) -> Result<Self, EngineError> {
-        let unsupported = if convergent && !derived {
+        let unsupported = if kind == Kind::Managed && (derived || convergent) {
+            "'derived' and 'convergent_encryption' are"
+        } else if convergent && !derived {
             let message = "convergent encryption requires derivation to be enabled";
             return Err(EngineError::invalid(message));
         } else if derived && !kind.derives() {
@@ -213,8 +241,18 @@ impl Settings {
             .ok_or_else(|| EngineError::internal("transit: a stored key has an unknown type"))
     }
 
+    pub(crate) fn is_managed(&self) -> bool {
+        self.kind == managed::TYPE
+    }
+
+    /// Whether a version or a twin may be on a device.
+    pub(crate) fn uses_devices(&self) -> bool {
+        self.is_managed() || self.has_managed_twins
+    }
+
     /// Checks the version limits against the latest version, and the rotation period.
     pub(crate) fn check(&self, latest: u64) -> Result<(), EngineError> {
+        managed::check_settings(self)?;
         let (decryption, encryption) = (self.min_decryption_version, self.min_encryption_version);
         let problem = if decryption > latest {
             format!(
@@ -267,6 +305,18 @@ impl Settings {
     }
 }
 
+impl KeyRecord {
+    /// The kind that decides what the key can do. For a managed key it is that of its latest version.
+    pub(crate) fn kind(&self) -> Result<Kind, EngineError> {
+        self.latest.kind(&self.settings)
+    }
+
+    /// The kind that responses name as the key's `type`.
+    pub(crate) fn shown_kind(&self) -> Result<Kind, EngineError> {
+        if self.settings.shows_version_type { self.kind() } else { self.settings.kind() }
+    }
+}
+
 impl Gap {
     /// The numbers strictly between two versions, if there are any.
     pub(crate) fn between(lower: u64, upper: u64) -> Option<Self> {
@@ -282,8 +332,18 @@ impl VersionRecord {
     /// Compares key material. A backup can encode a private key differently, but not its public key.
     pub(crate) fn has_key_of(&self, other: &Self) -> bool {
         self.public == other.public
+            && self.binding().map(|it| &it.check_value) == other.binding().map(|it| &it.check_value)
             && (!self.public.is_empty()
                 || verify_slices_are_equal(&self.secret, &other.secret).is_ok())
+    }
+
+    pub(crate) fn binding(&self) -> Option<&Binding> {
+        self.managed.as_ref().map(|managed| &managed.binding)
+    }
+
+    /// The key's kind, or the one that matches the key on the device.
+    pub(crate) fn kind(&self, settings: &Settings) -> Result<Kind, EngineError> {
+        self.binding().map_or_else(|| settings.kind(), |binding| Ok(managed::kind(binding)))
     }
 
     pub(crate) fn private_key(&self) -> Result<&[u8], EngineError> {
@@ -329,6 +389,7 @@ mod tests {
             public: vec![5],
             certificates: vec![vec![6]],
             legacy_convergent: true,
+            managed: None,
         };
         let version = "080110021a01032201042a01053201063801";
         let page = PageRecord { versions: vec![latest.clone()] };
@@ -358,5 +419,18 @@ mod tests {
         assert_eq!(hex::encode(repair.encode_to_vec()), "080110021a01032001");
         let config = ConfigRecord { disable_upsert: true, cache_size: 10, count_from_one: true };
         assert_eq!(hex::encode(config.encode_to_vec()), "0801100a1801");
+    }
+
+    #[test]
+    fn managed_records_keep_their_encoding() {
+        let mut key = KeyRecord::default();
+        (key.settings.shows_version_type, key.settings.has_managed_twins) = (true, true);
+        let binding = Binding { name: "n".into(), ..Binding::default() };
+        let managed = ManagedRecord { binding, only_hash_bits: 256, only_pkcs1: true };
+        key.latest.managed = Some(managed.into());
+        assert_eq!(
+            hex::encode(key.encode_to_vec()),
+            "0a06b80101c00101120c420a0a030a016e1080021801"
+        );
     }
 }

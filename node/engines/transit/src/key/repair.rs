@@ -41,6 +41,13 @@ pub(crate) fn key(cx: &mut Context<'_>, lost: &mut LostRow<'_>) -> Result<(), En
     adopt(cx, lost, current, theirs, false)
 }
 
+/// Skips a marker, an index row or the record of a trim. The repair of its key covers it.
+#[expect(clippy::unnecessary_wraps, reason = "the signature of a repair hook")]
+pub(crate) fn ignore(_: &mut Context<'_>, lost: &mut LostRow<'_>) -> Result<(), EngineError> {
+    lost.ignore();
+    Ok(())
+}
+
 /// Repairs a key that the other half moved to its trash, perhaps after rotating it.
 pub(crate) fn deleted_key(cx: &mut Context<'_>, lost: &mut LostRow<'_>) -> Result<(), EngineError> {
     let (Some(theirs), Fate::Absent) = (lost.decode::<KeyRecord>()?, lost.fate) else {

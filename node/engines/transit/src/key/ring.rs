@@ -147,6 +147,11 @@ impl Keyring {
         result
     }
 
+    /// The loaded versions and twins that [`Self::decrypt`] tries for this number.
+    pub(super) fn candidates(&self, number: u64) -> impl Iterator<Item = &Version> {
+        self.to_consume(number, "ciphertext").into_iter().chain(self.twins_of(number))
+    }
+
     fn twins_of(&self, number: u64) -> impl Iterator<Item = &Version> {
         let is_allowed = number >= self.key.settings.min_decryption_version;
         let page = self.twins.get(&store::page_of(number)).filter(|_| is_allowed);

@@ -11,7 +11,7 @@ use conclave_mount::{Change, Context, EngineError, Storage, UndoneChanges, lost_
 use prost::Message;
 
 use super::record::{Epoch, PageRecord, TwinPageRecord};
-use super::{ConfigRecord, KeyRecord, VersionRecord, numbering};
+use super::{ConfigRecord, KeyRecord, VersionRecord, managed, numbering};
 
 /// The most versions that a key stores.
 pub(crate) const VERSIONS_MAX: usize = 20_000;
@@ -45,6 +45,9 @@ pub(crate) fn load(cx: &mut Context<'_>, name: &str) -> Result<Option<KeyRecord>
 /// Writes the key's own row and schedules its next automatic rotation.
 pub(crate) fn save(cx: &mut Context<'_>, name: &str, key: &KeyRecord) -> Result<(), EngineError> {
     cx.store(&key_row(name), key)?;
+    if key.settings.uses_devices() {
+        cx.store(&managed::index_row(name), &())?;
+    }
     schedule_rotation(cx, name, key)
 }
 
@@ -123,6 +126,9 @@ pub(crate) fn delete(cx: &mut Context<'_>, name: &str, key: &KeyRecord) -> Resul
     } else {
         erase_archive(cx, &kept)?;
         lost_value::erase(cx.storage(), &key_row(name))?;
+    }
+    if key.settings.uses_devices() {
+        cx.delete(&managed::index_row(name))?;
     }
     cx.delete(&key_row(name))?;
     cx.cancel(&rotation_job(name))

@@ -1,6 +1,5 @@
 //! Keeps the versions that a trim removes in the trash, as the item `keys/NAME/trim`.
 
-use conclave_mount::repair::LostRow;
 use conclave_mount::trash::Item;
 use conclave_mount::{Context, EngineError};
 use prost::Message;
@@ -59,6 +58,19 @@ pub(crate) fn keep(
     if !cx.storage().has_feature_level(FEATURE_LEVEL) {
         return Ok(Trimmed::Erased);
     }
+    let Some((record, bytes)) = collect(cx, name, key, oldest)? else { return Ok(Trimmed::Erased) };
+    let item = format!("{}/trim", store::key_row(name));
+    let is_kept = cx.storage().keep_deleted(KIND, &item, record.into())?;
+    Ok(if is_kept { Trimmed::Kept { bytes } } else { Trimmed::Erased })
+}
+
+/// The encoded record of a trim and the size of its pages, unless they are too large.
+pub(crate) fn collect(
+    cx: &mut Context<'_>,
+    name: &str,
+    key: &KeyRecord,
+    oldest: u64,
+) -> Result<Option<(Vec<u8>, usize)>, EngineError> {
     let mut record = TrimRecord {
         before: key.settings.min_available_version,
         after: oldest,
@@ -75,14 +87,12 @@ pub(crate) fn keep(
         };
         bytes += page.encoded_len() + twins.encoded_len();
         if bytes > BYTES_MAX {
-            return Ok(Trimmed::Erased);
+            return Ok(None);
         }
         record.versions.extend(page.versions.into_iter().filter(|it| it.number < oldest));
         record.twins.extend(twins.twins.into_iter().filter(|it| it.latest.number < oldest));
     }
-    let item = format!("{}/trim", store::key_row(name));
-    let is_kept = cx.storage().keep_deleted(KIND, &item, record.encode_to_vec().into())?;
-    Ok(if is_kept { Trimmed::Kept { bytes } } else { Trimmed::Erased })
+    Ok(Some((record.encode_to_vec(), bytes)))
 }
 
 /// Returns the versions to their key. It leaves `min_decryption_version` to those who may configure
@@ -124,13 +134,6 @@ pub(super) fn restore(
         store::edit_twins(cx, archive, store::page_of(twin.latest.number), |all| all.push(twin))?;
     }
     store::save(cx, name, &key)
-}
-
-/// Skips the old cluster's record after a forced promotion. The repair of the key reports its trim.
-#[expect(clippy::unnecessary_wraps, reason = "the signature of a repair hook")]
-pub(crate) fn ignore_lost(_: &mut Context<'_>, lost: &mut LostRow<'_>) -> Result<(), EngineError> {
-    lost.ignore();
-    Ok(())
 }
 
 pub(super) fn key_name<'a>(item: &Item<'a>) -> &'a str {

@@ -8,10 +8,11 @@ use aws_lc_rs::signature::{
     EcdsaKeyPair, Ed25519KeyPair, KeyPair, PqdsaKeyPair, UnparsedPublicKey,
 };
 use conclave_mount::EngineError;
+use conclave_mount::internal::managed_keys::Binding;
 
 use super::{Kind, Settings, VersionRecord, material};
 use crate::crypto::hash::Hash;
-use crate::crypto::rsa::{self, Encoding, Padding};
+use crate::crypto::rsa::{self, Encoding, Padding, Salt};
 use crate::crypto::symmetric::{self, NONCE_KEY_BYTES};
 use crate::crypto::{Secret, failed};
 
@@ -58,11 +59,22 @@ pub(crate) struct SignOptions {
     pub(crate) hash: Option<Hash>,
     pub(crate) encoding: Encoding,
     pub(crate) jws: bool,
+    pub(crate) open: OpenChoices,
+}
+
+/// What a request leaves to a managed key that has only one algorithm.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct OpenChoices {
+    pub(crate) hash: bool,
+    pub(crate) padding: bool,
+    /// The salt is as long as the digest of whichever hash function is used.
+    pub(crate) salt: bool,
 }
 
 impl Version {
     pub(crate) fn new(settings: &Settings, record: VersionRecord) -> Result<Self, EngineError> {
-        let (kind, &Settings { derived, counter_derivation, .. }) = (settings.kind()?, settings);
+        let (kind, &Settings { derived, counter_derivation, .. }) =
+            (record.kind(settings)?, settings);
         let nonce_source = match settings.convergent {
             false => NonceSource::Random,
             true if settings.takes_nonce() => NonceSource::Request,
@@ -78,6 +90,35 @@ impl Version {
 
     pub(crate) fn kind(&self) -> Kind {
         self.kind
+    }
+
+    /// The managed key, if the version is on a device. [`Devices`](super::Devices) then encrypts,
+    /// decrypts and signs with it.
+    pub(crate) fn binding(&self) -> Option<&Binding> {
+        self.record.binding()
+    }
+
+    /// Fills in the open choices, if the version's device has only one algorithm.
+    pub(crate) fn complete(&self, options: SignOptions) -> SignOptions {
+        let Some(managed) = &self.record.managed else { return options };
+        let only = match managed.only_hash_bits {
+            256 => Hash::Sha256,
+            384 => Hash::Sha384,
+            512 => Hash::Sha512,
+            _ => return options,
+        };
+        let (Encoding::Pss(named, _) | Encoding::Pkcs1(Some(named))) = options.encoding else {
+            return options;
+        };
+        let hash = if options.open.hash { only } else { named };
+        let encoding = match options.encoding {
+            Encoding::Pkcs1(_) => Encoding::Pkcs1(Some(hash)),
+            _ if options.open.padding && managed.only_pkcs1 => Encoding::Pkcs1(Some(hash)),
+            _ if options.open.salt => Encoding::Pss(hash, Salt::Bytes(hash.length())),
+            Encoding::Pss(_, salt) => Encoding::Pss(hash, salt),
+        };
+        let open = OpenChoices::default();
+        SignOptions { hash: options.hash.and(Some(hash)), encoding, open, ..options }
     }
 
     /// **`random` must be fresh random bytes.** It is the nonce, unless the key is convergent.
@@ -176,7 +217,7 @@ impl Version {
         let check = |public: &[u8]| {
             UnparsedPublicKey::new(algorithm, public).verify(input, signature).is_ok()
         };
-        let public = &self.record.public;
+        let (public, options) = (&self.record.public, self.complete(options));
         match self.kind {
             Kind::Ecdsa(curve) => {
                 curve.verify(public, &options.digest(input), signature, options.jws)
@@ -191,8 +232,14 @@ impl Version {
         }
     }
 
-    pub(crate) fn hmac(&self, hash: Hash, input: &[u8]) -> Vec<u8> {
-        hash.hmac(&self.record.hmac_key, input)
+    pub(crate) fn hmac(&self, hash: Hash, input: &[u8]) -> Result<Vec<u8>, EngineError> {
+        self.check_hmac()?;
+        Ok(hash.hmac(&self.record.hmac_key, input))
+    }
+
+    /// An HMAC of a managed version would use a key in the cluster, which its caller does not expect.
+    pub(crate) fn check_hmac(&self) -> Result<(), EngineError> {
+        if self.record.managed.is_some() { Err(Kind::Managed.lacks("HMAC")) } else { Ok(()) }
     }
 
     fn derive_cipher(
@@ -218,7 +265,7 @@ impl Version {
         Ok(symmetric::convergent_nonce([first, second], associated, plaintext))
     }
 
-    fn refuse_associated(&self, associated: &[u8]) -> Result<(), EngineError> {
+    pub(super) fn refuse_associated(&self, associated: &[u8]) -> Result<(), EngineError> {
         if associated.is_empty() {
             return Ok(());
         }
@@ -245,7 +292,7 @@ impl Version {
         let secret = self.record.private_key()?;
         let parsed = match self.kind {
             Kind::Aead(algorithm) => Some(Private::Aead(symmetric::cipher(algorithm, secret)?)),
-            Kind::Hmac => None,
+            Kind::Hmac | Kind::Managed => None,
             Kind::Ed25519 => material::ed25519(secret).ok().map(Private::Ed25519),
             Kind::Ecdsa(curve) => {
                 EcdsaKeyPair::from_pkcs8(curve.signing(), secret).ok().map(Private::Ecdsa)

@@ -8,7 +8,7 @@ use zeroize::Zeroizing;
 
 use super::{existing, first_of};
 use crate::key::backup::{self, Restored};
-use crate::key::{Event, numbering, store};
+use crate::key::{Event, managed, numbering, store};
 use crate::text;
 
 #[derive(Serialize, JsonSchema)]
@@ -20,6 +20,9 @@ pub(crate) struct Backup {
 pub(crate) async fn create(mut cx: Context<'_>) -> Result<Reply<Backup>, EngineError> {
     let name = cx.param("name");
     let mut key = existing(&mut cx, &format!("key \"{name}\" not found"))?;
+    if key.settings.is_managed() {
+        return Err(managed::stays_on_device("a backup"));
+    }
     if !key.settings.exportable {
         return Err(refusal("exporting is disallowed on the policy".into()));
     }

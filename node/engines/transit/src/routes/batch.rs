@@ -5,12 +5,13 @@ use std::sync::Arc;
 
 use aws_lc_rs::rsa::KeySize;
 use conclave_mount::{Context, EngineError, ErrorCode, Reply};
+use futures::future::{BoxFuture, join_all};
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde::de::IgnoredAny;
 
 use super::ignored;
-use crate::key::{Keyring, Kind};
+use crate::key::{Devices, Keyring, Kind, is_callers_fault};
 
 /// The items of a request. Without `batch_input` there is one, and its error is the request's.
 pub(super) struct Batch<I> {
@@ -20,12 +21,15 @@ pub(super) struct Batch<I> {
 }
 
 /// An item of a batch.
-pub(super) trait Item: Send + 'static {
+pub(super) trait Item: Send + Sync + 'static {
     fn into_reference(self) -> Option<String>;
 
     /// The names of the fields that are not empty, except `reference`.
     fn fields(&self) -> impl Iterator<Item = &str>;
 }
+
+/// An operation that waits for a device.
+pub(super) type Pending<'a, T> = BoxFuture<'a, Result<T, EngineError>>;
 
 /// The fields of an item that no operation reads.
 pub(super) type UnknownFields = BTreeMap<String, IgnoredAny>;
@@ -99,7 +103,7 @@ impl<I: Item> Batch<I> {
     ) -> Result<Results<T>, EngineError> {
         let kind = ring.kind_that(|kind| !matches!(kind, Kind::Aead(_) | Kind::Hmac));
         let inline_max = match kind {
-            Kind::Aead(_) | Kind::Hmac => usize::MAX,
+            Kind::Aead(_) | Kind::Hmac | Kind::Managed => usize::MAX,
             Kind::Rsa(_) => 1,
             Kind::Ed25519 | Kind::Ecdsa(_) | Kind::MlDsa(_) => 8,
         };
@@ -119,6 +123,40 @@ impl<I: Item> Batch<I> {
             results.extend(work.await?);
         }
         Ok(Results { single: None, batch_results: Some(results), warnings: self.warnings })
+    }
+
+    /// Runs an operation that may call a device, on several items at a time. An outage fails the
+    /// whole request, so it costs one deadline.
+    pub(super) fn run_on_devices<T: Default + Send + 'static>(
+        self,
+        devices: Devices,
+        operation: impl for<'a> Fn(&'a Devices, &'a I) -> Pending<'a, T> + Send + Sync + 'static,
+    ) -> Pending<'static, Results<T>> {
+        Box::pin(async move {
+            let Self { items, is_batch, warnings } = self;
+            let mut outcomes = Vec::with_capacity(items.len());
+            // A device that has been away gets only one call at a time, until one succeeds.
+            let (mut rest, mut width) = (items.as_slice(), 1);
+            while let Some(part) = rest.chunks(width).next() {
+                let calls = Vec::from_iter(part.iter().map(|item| operation(&devices, item)));
+                for outcome in join_all(calls).await {
+                    match outcome {
+                        Err(error) if !is_batch || !is_callers_fault(&error) => return Err(error),
+                        Err(_) => {}
+                        Ok(_) => width = DEVICE_CALLS_MAX,
+                    }
+                    outcomes.push(outcome);
+                }
+                rest = &rest[part.len()..];
+            }
+            if !is_batch {
+                let single = outcomes.pop().transpose()?;
+                return Ok(Results { single, batch_results: None, warnings });
+            }
+            let results = items.into_iter().zip(outcomes).map(|(item, it)| item_result(item, it));
+            let batch_results = Some(results.collect::<Result<_, _>>()?);
+            Ok(Results { single: None, batch_results, warnings })
+        })
     }
 }
 
@@ -170,19 +208,25 @@ fn run_all<I: Item, T: Default>(
 ) -> Result<Vec<ItemResult<T>>, EngineError> {
     let mut results = Vec::with_capacity(items.len());
     for item in items {
-        let (result, error) = match operation(&item) {
-            Ok(result) => (result, None),
-            Err(error) if error.code == ErrorCode::Internal => return Err(error),
-            Err(error) => (T::default(), Some(error.message)),
-        };
-        results.push(ItemResult {
-            result,
-            error,
-            reference: item.into_reference().unwrap_or_default(),
-        });
+        let outcome = operation(&item);
+        results.push(item_result(item, outcome)?);
     }
     Ok(results)
 }
 
+fn item_result<T: Default>(
+    item: impl Item,
+    outcome: Result<T, EngineError>,
+) -> Result<ItemResult<T>, EngineError> {
+    let (result, error) = match outcome {
+        Ok(result) => (result, None),
+        Err(error) if error.code == ErrorCode::Internal => return Err(error),
+        Err(error) => (T::default(), Some(error.message)),
+    };
+    Ok(ItemResult { result, error, reference: item.into_reference().unwrap_or_default() })
+}
+
+/// The most calls that one request has at devices.
+const DEVICE_CALLS_MAX: usize = 16;
 const ITEMS_PER_PART: usize = 64;
 const WARNINGS_MAX: usize = 16;

@@ -13,7 +13,9 @@ use crate::crypto::ecdsa::Curve;
 use crate::crypto::hash::Hash;
 use crate::crypto::rsa::Encoding;
 use crate::key::store::{self, CHAIN_BYTES_MAX};
-use crate::key::{KeyRecord, Kind, SignOptions, Version, VersionRecord, material};
+use crate::key::{
+    Devices, KeyRecord, Keyring, Kind, OpenChoices, SignOptions, Version, VersionRecord, material,
+};
 
 #[derive(Deserialize, JsonSchema)]
 pub(crate) struct CsrRequest {
@@ -54,10 +56,17 @@ pub(crate) async fn csr(mut cx: Context<'_>, body: CsrRequest) -> Result<Reply<C
             info.next().write_der(element);
         }
     });
-    let kind = key.settings.kind()?;
-    let (hash, algorithm) = signature_algorithm(kind, &version.public);
-    let options = SignOptions { hash, encoding: Encoding::Pkcs1(hash), jws: false };
-    let (signature, _) = Version::new(&key.settings, version)?.sign(options, &[], &info)?;
+    let (hash, algorithm) = signature_algorithm(version.kind(&key.settings)?, &version);
+    let open = OpenChoices::default();
+    let options = SignOptions { hash, encoding: Encoding::Pkcs1(hash), jws: false, open };
+    let version = Version::new(&key.settings, version)?;
+    let signature = if version.binding().is_some() {
+        let numbers = || std::iter::once(version.number());
+        let ring = Keyring::load(&mut cx, numbers())?.ok_or_else(EngineError::not_found)?;
+        Devices::open(&mut cx, ring, numbers()).sign(&version, options, &info).await?
+    } else {
+        version.sign(options, &[], &info)?.0
+    };
     let request = der::sequence(|request| {
         request.next().write_der(&info);
         request.next().write_der(&algorithm);
@@ -65,7 +74,7 @@ pub(crate) async fn csr(mut cx: Context<'_>, body: CsrRequest) -> Result<Reply<C
     });
     let csr = der::write_pem(REQUEST_LABEL, &request);
     let warning = pem::unused("csr", &body.csr.unwrap_or_default(), REQUEST_LABEL, 1);
-    Ok(Reply::new(&Csr { name: cx.param("name").into(), kind: kind.name(), csr })?
+    Ok(Reply::new(&Csr { name: cx.param("name").into(), kind: key.shown_kind()?.name(), csr })?
         .with_warnings(warning))
 }
 
@@ -95,7 +104,7 @@ pub(crate) async fn set(
     body: ChainRequest,
 ) -> Result<Reply<Chain>, EngineError> {
     let (key, mut version) = signing_version(&mut cx, body.version)?;
-    let (name, kind) = (cx.param("name"), key.settings.kind()?);
+    let (name, kind) = (cx.param("name"), key.shown_kind()?);
     let text = body.certificate_chain.unwrap_or_default();
     let chain = der::read_pem(CERTIFICATE_LABEL, &text);
     if chain.iter().map(Vec::len).sum::<usize>() > CHAIN_BYTES_MAX {
@@ -109,8 +118,11 @@ pub(crate) async fn set(
             "'certificate_chain' must contain valid PEM certificates",
         ));
     };
-    let certified = material::from_public(kind, leaf.public_key().raw);
-    if !certified.is_ok_and(|certified| certified.public == version.public) {
+    let certified = material::from_public(version.kind(&key.settings)?, leaf.public_key().raw);
+    // A managed RSA key can have a size that no kind has.
+    if leaf.public_key().raw != version.public
+        && !certified.is_ok_and(|certified| certified.public == version.public)
+    {
         let message = "leaf certificate public key does not match the key version selected";
         return Err(EngineError::invalid(message));
     }
@@ -127,7 +139,7 @@ fn signing_version(
 ) -> Result<(KeyRecord, VersionRecord), EngineError> {
     let name = cx.param("name");
     let key = existing(cx, &format!("key with provided name '{name}' not found"))?;
-    let (kind, number) = (key.settings.kind()?, number.filter(|number| *number > 0));
+    let (kind, number) = (key.kind()?, number.filter(|number| *number > 0));
     let number = number.unwrap_or(key.latest.number);
     let problem = if !kind.signs() {
         &format!("key type '{}' does not support signing", kind.name())
@@ -151,14 +163,21 @@ fn template(text: &str) -> Option<[Vec<u8>; 2]> {
 }
 
 /// The hash function and the encoded `AlgorithmIdentifier` of a key's signatures.
-fn signature_algorithm(kind: Kind, public: &[u8]) -> (Option<Hash>, Vec<u8>) {
-    let (hash, oid): (_, &[u64]) = match kind {
-        Kind::Ecdsa(Curve::P256) => (Hash::Sha256, &[1, 2, 840, 10045, 4, 3, 2]),
-        Kind::Ecdsa(Curve::P384) => (Hash::Sha384, &[1, 2, 840, 10045, 4, 3, 3]),
-        Kind::Ecdsa(Curve::P521) => (Hash::Sha512, &[1, 2, 840, 10045, 4, 3, 4]),
-        Kind::Rsa(_) => (Hash::Sha256, &[1, 2, 840, 113_549, 1, 1, 11]),
+fn signature_algorithm(kind: Kind, version: &VersionRecord) -> (Option<Hash>, Vec<u8>) {
+    let only_bits = version.managed.as_ref().map_or(0, |managed| managed.only_hash_bits);
+    let (hash, step) = match (only_bits, kind) {
+        (384, _) | (0, Kind::Ecdsa(Curve::P384)) => (Hash::Sha384, 1),
+        (512, _) | (0, Kind::Ecdsa(Curve::P521)) => (Hash::Sha512, 2),
+        _ => (Hash::Sha256, 0),
+    };
+    let oid: &[u64] = match kind {
+        Kind::Ecdsa(_) => &[1, 2, 840, 10045, 4, 3, 2 + step],
+        Kind::Rsa(_) => &[1, 2, 840, 113_549, 1, 1, 11 + step],
         // Ed25519 and ML-DSA use one identifier for keys and signatures.
-        _ => return (None, der::elements(public).into_iter().flatten().next().unwrap_or_default()),
+        _ => {
+            let identifier = der::elements(&version.public).into_iter().flatten().next();
+            return (None, identifier.unwrap_or_default());
+        }
     };
     let identifier = der::sequence(|identifier| {
         identifier.next().write_oid(&ObjectIdentifier::from_slice(oid));

@@ -10,7 +10,7 @@ use super::batch::{Batch, Item, Results, UnknownFields, partial_status, why_unus
 use super::{first_of, ignored, is_given, keys, refuse_unsupported, set_fields};
 use crate::crypto::rsa::Padding;
 use crate::crypto::{Secret, make_secret};
-use crate::key::{CipherOptions, Keyring, Kind, Settings, store};
+use crate::key::{CipherOptions, Devices, Keyring, Kind, Settings, Version, store};
 use crate::text;
 
 /// An item of `batch_input`. It has the fields of the same operation without a batch.
@@ -115,18 +115,23 @@ pub(crate) async fn encrypt(
         }
     };
     let differing = set_fields([
-        ("type", kind.is_some_and(|kind| kind != ring.kind().name())),
+        (
+            "type",
+            kind.is_some_and(|kind| kind != ring.kind().name() && kind != ring.settings().kind),
+        ),
         ("convergent_encryption", convergent && !ring.settings().convergent),
     ]);
     batch.warnings.extend(differing.map(|field| ignored(field, keys::EXISTS)));
     batch.warn_of_unused(ENCRYPTION_FIELDS, &ring);
     draw_nonces(&cx, &mut batch.items);
-    let operation = |ring: &Keyring, item: &CipherItem| {
-        let plaintext = item.plaintext.as_deref();
-        let plaintext =
-            plaintext.ok_or_else(|| EngineError::invalid("missing plaintext to encrypt"))?;
-        item.encrypt(ring, &Zeroizing::new(text::decode("plaintext", Some(plaintext))?))
-    };
+    if ring.settings().is_managed() {
+        let devices = Devices::open(&mut cx, ring, batch.items.iter().map(CipherItem::key_version));
+        let results = batch.run_on_devices(devices, |devices, item| {
+            Box::pin(async { item.encrypt_on(devices, &item.plaintext()?).await })
+        });
+        return results.await?.reply(status);
+    }
+    let operation = |ring: &Keyring, item: &CipherItem| item.encrypt(ring, &item.plaintext()?);
     batch.run(&mut cx, ring, operation).await?.reply(status)
 }
 
@@ -146,10 +151,13 @@ async fn upsert(
         ));
     }
     let kind = Kind::parse(kind, "")?;
+    if kind == Kind::Managed {
+        return Err(EngineError::invalid("create a key of 'type' managed_key at keys/NAME first"));
+    }
     if !kind.encrypts() {
         return Err(kind.lacks("message encryption"));
     }
-    Ok(keys::generate(cx, Settings::new(kind, derived, convergent)?).await?.1)
+    Ok(keys::generate(cx, Settings::new(kind, derived, convergent)?, None).await?.1)
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -200,6 +208,17 @@ pub(crate) async fn decrypt(
     let mut used = vec!["ciphertext", "context", "associated_data", "padding_scheme"];
     used.extend(ring.settings().takes_nonce().then_some("nonce"));
     batch.warn_of_unused(&used, &ring);
+    if ring.settings().uses_devices() {
+        let versions = batch.items.iter().map(CipherItem::ciphertext_version);
+        let devices = Devices::open(&mut cx, ring, versions);
+        let results = batch.run_on_devices(devices, |devices, item| {
+            Box::pin(async {
+                let plaintext = item.decrypt_on(devices, item.padding_scheme.as_deref()).await?;
+                Ok(Decrypted { plaintext: text::encode(&plaintext) })
+            })
+        });
+        return results.await?.reply(status);
+    }
     let operation = |ring: &Keyring, item: &CipherItem| {
         let plaintext = item.decrypt(ring, item.padding_scheme.as_deref())?;
         Ok(Decrypted { plaintext: text::encode(&plaintext) })
@@ -256,11 +275,21 @@ pub(crate) async fn rewrap(
     };
     let mut batch = Batch::new(body.batch_input, single)?;
     check_contexts(&batch.items)?;
-    let both = |item: &CipherItem| [item.ciphertext_version(), item.key_version.unwrap_or(0)];
+    let both = |item: &CipherItem| [item.ciphertext_version(), item.key_version()];
     let ring =
         Keyring::load(&mut cx, batch.items.iter().flat_map(both))?.ok_or_else(missing_key)?;
     batch.warn_of_unused(REWRAP_FIELDS, &ring);
     draw_nonces(&cx, &mut batch.items);
+    if ring.settings().uses_devices() {
+        let devices = Devices::open(&mut cx, ring, batch.items.iter().flat_map(both));
+        let results = batch.run_on_devices(devices, |devices, item| {
+            Box::pin(async {
+                let padding = item.decrypt_padding_scheme.as_deref();
+                item.encrypt_on(devices, &item.decrypt_on(devices, padding).await?).await
+            })
+        });
+        return results.await?.into_reply();
+    }
     let operation = |ring: &Keyring, item: &CipherItem| {
         item.encrypt(ring, &item.decrypt(ring, item.decrypt_padding_scheme.as_deref())?)
     };
@@ -320,38 +349,86 @@ pub(crate) async fn data_key(
     let key = make_secret(bits / 8)?;
     let plaintext = with_plaintext.then(|| text::encode(&key));
     let warning = |field| Some(ignored(field, why_unused(field, ENCRYPTION_FIELDS, &ring)?));
-    let reply = Reply::new(&DataKey { encrypted: item.encrypt(&ring, &key)?, plaintext })?;
+    let encrypted = if ring.settings().is_managed() {
+        let devices = Devices::open(&mut cx, ring.clone(), std::iter::once(item.key_version()));
+        Box::pin(item.encrypt_on(&devices, &key)).await?
+    } else {
+        item.encrypt(&ring, &key)?
+    };
+    let reply = Reply::new(&DataKey { encrypted, plaintext })?;
     Ok(reply.with_warnings(item.fields().filter_map(warning)))
 }
 
 impl CipherItem {
     fn encrypt(&self, ring: &Keyring, plaintext: &[u8]) -> Result<Encrypted, EngineError> {
+        let random =
+            self.random.ok_or_else(|| EngineError::internal("transit: no nonce was drawn"))?;
+        let (version, options) = self.encryption(ring)?;
+        Ok(Encrypted::new(version, &version.encrypt(&options, random, plaintext)?))
+    }
+
+    async fn encrypt_on(
+        &self,
+        devices: &Devices,
+        plaintext: &[u8],
+    ) -> Result<Encrypted, EngineError> {
+        // A software key may have managed twins to rewrap from.
+        if !devices.ring.settings().is_managed() {
+            return self.encrypt(&devices.ring, plaintext);
+        }
+        let (version, options) = self.encryption(&devices.ring)?;
+        Ok(Encrypted::new(version, &devices.encrypt(version, &options, plaintext).await?))
+    }
+
+    fn encryption<'a>(
+        &self,
+        ring: &'a Keyring,
+    ) -> Result<(&'a Version, CipherOptions), EngineError> {
         if is_given(self.nonce.as_deref()) && !ring.settings().takes_nonce() {
             return Err(EngineError::invalid("provided nonce not allowed for this key"));
         }
-        let random =
-            self.random.ok_or_else(|| EngineError::internal("transit: no nonce was drawn"))?;
-        let version = ring.to_produce(self.key_version.unwrap_or(0), "encryption")?;
-        let options = self.options(ring, self.padding_scheme.as_deref())?;
-        let sealed = version.encrypt(&options, random, plaintext)?;
-        Ok(Encrypted {
-            ciphertext: Some(text::with_version(version.number(), &sealed, &text::STANDARD)),
-            key_version: Some(version.number()),
-        })
+        let version = ring.to_produce(self.key_version(), "encryption")?;
+        Ok((version, self.options(ring, self.padding_scheme.as_deref())?))
     }
 
     fn decrypt(&self, ring: &Keyring, padding: Option<&str>) -> Result<Secret, EngineError> {
+        let (number, sealed) = self.ciphertext(ring)?;
+        ring.decrypt(number, |version| {
+            let sealed = decode_ciphertext(sealed)?;
+            version.decrypt(&self.options(ring, padding)?, sealed)
+        })
+    }
+
+    async fn decrypt_on(
+        &self,
+        devices: &Devices,
+        padding: Option<&str>,
+    ) -> Result<Secret, EngineError> {
+        let (number, sealed) = self.ciphertext(&devices.ring)?;
+        let options = self.options(&devices.ring, padding)?;
+        devices.decrypt(number, &options, &decode_ciphertext(sealed)?).await
+    }
+
+    fn plaintext(&self) -> Result<Secret, EngineError> {
+        let missing = || EngineError::invalid("missing plaintext to encrypt");
+        let plaintext = self.plaintext.as_deref().ok_or_else(missing)?;
+        text::decode("plaintext", Some(plaintext)).map(Zeroizing::new)
+    }
+
+    /// The version and the base64 text.
+    fn ciphertext(&self, ring: &Keyring) -> Result<(u64, &str), EngineError> {
         if !ring.kind_that(Kind::encrypts).encrypts() {
             return Err(ring.kind().lacks("message decryption"));
         }
         let ciphertext = first_of([self.ciphertext.as_deref()])
             .ok_or_else(|| EngineError::invalid("missing ciphertext to decrypt"))?;
         let (number, sealed) = text::split_version("ciphertext", ciphertext)?;
-        ring.decrypt(number.max(1), |version| {
-            let sealed = text::decode("ciphertext", Some(sealed))
-                .map_err(|_| EngineError::invalid("invalid ciphertext: could not decode base64"))?;
-            version.decrypt(&self.options(ring, padding)?, sealed)
-        })
+        Ok((number.max(1), sealed))
+    }
+
+    /// The version to encrypt with; 0 is the latest.
+    fn key_version(&self) -> u64 {
+        self.key_version.unwrap_or(0)
     }
 
     /// Early Vault releases called the first version 0.
@@ -396,6 +473,18 @@ impl Item for CipherItem {
         ]);
         known.chain(self.unknown.keys().map(String::as_str))
     }
+}
+
+impl Encrypted {
+    fn new(version: &Version, sealed: &[u8]) -> Self {
+        let ciphertext = text::with_version(version.number(), sealed, &text::STANDARD);
+        Self { ciphertext: Some(ciphertext), key_version: Some(version.number()) }
+    }
+}
+
+fn decode_ciphertext(sealed: &str) -> Result<Vec<u8>, EngineError> {
+    text::decode("ciphertext", Some(sealed))
+        .map_err(|_| EngineError::invalid("invalid ciphertext: could not decode base64"))
 }
 
 /// Gives every item a random nonce, with one call to the random source.

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
 use crate::crypto::{der, failed, wrap};
-use crate::key::{KeyRecord, Kind, VersionRecord, material, numbering, store};
+use crate::key::{KeyRecord, Kind, VersionRecord, managed, material, numbering, store};
 use crate::text;
 
 #[derive(Serialize, JsonSchema)]
@@ -45,7 +45,10 @@ pub(crate) async fn plain(mut cx: Context<'_>) -> Result<Reply<Exported>, Engine
     };
     let name = cx.param("name");
     let key = store::load(&mut cx, name)?.ok_or_else(EngineError::not_found)?;
-    let kind = key.settings.kind()?;
+    let kind = key.kind()?;
+    if is_private && key.settings.is_managed() {
+        return Err(managed::stays_on_device("exporting private material"));
+    }
     if is_private && !key.settings.exportable {
         return Err(EngineError::invalid("private key material is not exportable"));
     }
@@ -53,7 +56,7 @@ pub(crate) async fn plain(mut cx: Context<'_>) -> Result<Reply<Exported>, Engine
         return Err(EngineError::invalid(format!("{what} not supported for the key")));
     }
     let versions = selected(&mut cx, name, &key)?;
-    reply(&key, &export(name, kind, &versions, |version| encode(kind, version))?.0)
+    reply(&key, &export(name, key.shown_kind()?, &versions, |version| encode(kind, version))?.0)
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -72,10 +75,13 @@ pub(crate) async fn wrapped(
         .ok_or_else(|| EngineError::invalid("no such destination key to export to"))?;
     let key = store::load(&mut cx, name)?
         .ok_or_else(|| EngineError::invalid("no such source key for export"))?;
+    if key.settings.is_managed() {
+        return Err(managed::stays_on_device("a BYOK export"));
+    }
     if !key.settings.exportable {
         return Err(EngineError::invalid("key is not exportable"));
     }
-    if !matches!(destination.settings.kind()?, Kind::Rsa(_)) {
+    if !matches!(destination.kind()?, Kind::Rsa(_)) {
         return Err(EngineError::invalid("the destination must be an RSA key"));
     }
     cx.offload().await;

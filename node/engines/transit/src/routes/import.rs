@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{existing, first_of, ignored, is_given, keys};
 use crate::crypto::{rsa, wrap};
-use crate::key::{KeyRecord, Kind, Settings, VersionRecord, material, store};
+use crate::key::{KeyRecord, Kind, Settings, VersionRecord, managed, material, store};
 use crate::text;
 
 #[derive(Serialize, JsonSchema)]
@@ -72,6 +72,9 @@ pub(crate) async fn key(mut cx: Context<'_>, body: ImportRequest) -> Result<Resp
     cx.offload().await;
     let kind = body.kind.map(|kind| kind.to_ascii_lowercase());
     let kind = Kind::parse(kind.as_deref(), body.parameter_set.as_deref().unwrap_or_default())?;
+    if kind == Kind::Managed {
+        return Err(managed::stays_on_device("an import"));
+    }
     let unused = keys::unused_parameter_set(kind, body.parameter_set.as_deref());
     let mut settings = Settings {
         imported: true,
@@ -128,6 +131,9 @@ pub(crate) async fn version(
     cx.offload().await;
     let name = cx.param("name");
     let mut key = existing(&mut cx, &format!("no key found with name {name}; use import first"))?;
+    if key.settings.is_managed() {
+        return Err(managed::stays_on_device("an import"));
+    }
     if !key.settings.imported {
         let message = "the import_version endpoint can only be used with an imported key";
         return Err(EngineError::invalid(message));

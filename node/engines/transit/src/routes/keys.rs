@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use conclave_mount::fields::DurationMs;
+use conclave_mount::internal::managed_keys::Selector;
 use conclave_mount::{Context, EngineError, Hint, Json, Reply, Response};
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -10,18 +11,22 @@ use serde::Deserialize;
 use super::view::{KeyView, describe};
 use super::{existing, ignored, is_given, refuse_unsupported, set_fields};
 use crate::key::undo_trim::{self, Trimmed};
-use crate::key::{KeyRecord, Kind, Settings, VersionRecord, material, numbering, store, trash};
+use crate::key::{
+    KeyRecord, Kind, Settings, VersionRecord, managed, material, numbering, store, trash,
+};
 use crate::text;
 
 #[derive(Deserialize, JsonSchema)]
 pub(crate) struct CreateRequest {
     /// `aes256-gcm96` (the default), `aes128-gcm96`, `chacha20-poly1305`, `hmac`, `ed25519`,
-    /// `ecdsa-p256`, `ecdsa-p384`, `ecdsa-p521`, `rsa-2048`, `rsa-3072`, `rsa-4096` or `ml-dsa`.
+    /// `ecdsa-p256`, `ecdsa-p384`, `ecdsa-p521`, `rsa-2048`, `rsa-3072`, `rsa-4096`, `ml-dsa` or
+    /// `managed_key`.
     #[serde(rename = "type")]
     #[schemars(transform = Hint::Essential(1))]
     #[schemars(transform = Hint::OneOf(&[
         "aes256-gcm96", "aes128-gcm96", "chacha20-poly1305", "hmac", "ed25519", "ecdsa-p256",
         "ecdsa-p384", "ecdsa-p521", "rsa-2048", "rsa-3072", "rsa-4096", "ml-dsa",
+        "managed_key",
     ]))]
     kind: Option<String>,
     /// For `ml-dsa`: `44`, `65` or `87`.
@@ -51,17 +56,30 @@ pub(crate) struct CreateRequest {
 
 #[derive(Deserialize, JsonSchema)]
 pub(crate) struct ManagedKey {
-    /// Must be empty: managed keys are not supported.
+    /// For a key on a device: the name of the managed key that the new version uses.
     managed_key_name: Option<String>,
-    /// Must be empty: managed keys are not supported.
+    /// The UUID of that managed key, instead of its name.
     managed_key_id: Option<String>,
 }
 
 impl ManagedKey {
-    fn refuse(&self) -> Result<(), EngineError> {
-        refuse_unsupported([
-            ("managed_key_name", is_given(self.managed_key_name.as_deref())),
-            ("managed_key_id", is_given(self.managed_key_id.as_deref())),
+    /// The managed key that the request names. `is_required` says that it must name one.
+    fn selector(&self, is_required: bool) -> Result<Option<Selector<'_>>, EngineError> {
+        let (name, id) = (self.managed_key_name.as_deref(), self.managed_key_id.as_deref());
+        if is_required { Selector::required(name, id).map(Some) } else { Selector::of(name, id) }
+    }
+
+    /// The field that names another managed key than the version's.
+    fn differences(&self, version: &VersionRecord) -> impl Iterator<Item = &'static str> + use<> {
+        let differs = |given: &Option<String>, own: Option<&String>| {
+            is_given(given.as_deref()) && given.as_ref() != own
+        };
+        set_fields([
+            (
+                "managed_key_name",
+                differs(&self.managed_key_name, version.binding().map(|it| &it.name)),
+            ),
+            ("managed_key_id", differs(&self.managed_key_id, version.binding().map(|it| &it.id))),
         ])
     }
 }
@@ -73,7 +91,12 @@ pub(crate) async fn create(
 ) -> Result<Reply<KeyView>, EngineError> {
     let kind =
         Kind::parse(body.kind.as_deref(), body.parameter_set.as_deref().unwrap_or_default())?;
-    body.managed.refuse()?;
+    let selector = body.managed.selector(kind == Kind::Managed)?;
+    if selector.is_some()
+        && !matches!(kind, Kind::Managed | Kind::Rsa(_) | Kind::Ecdsa(_) | Kind::Ed25519)
+    {
+        return Err(EngineError::invalid(NEEDS_MANAGED_TYPE));
+    }
     refuse_unsupported([
         ("hybrid_key_type_ec", is_given(body.hybrid_key_type_ec.as_deref())),
         ("hybrid_key_type_pqc", is_given(body.hybrid_key_type_pqc.as_deref())),
@@ -86,7 +109,8 @@ pub(crate) async fn create(
         exportable: body.exportable == Some(true),
         allow_plaintext_backup: body.allow_plaintext_backup == Some(true),
         auto_rotate_period_ms: body.auto_rotate_period.map_or(0, |period| period.0),
-        ..Settings::new(kind, derived, convergent)?
+        shows_version_type: selector.is_some() && kind != Kind::Managed,
+        ..Settings::new(if selector.is_some() { Kind::Managed } else { kind }, derived, convergent)?
     };
     settings.check(1)?;
     if settings.key_size != 0 && kind != Kind::Hmac {
@@ -96,10 +120,11 @@ pub(crate) async fn create(
     let name = cx.param("name");
     let (key, new) = match store::load(&mut cx, name)? {
         Some(key) => (key, None),
-        None => generate(&mut cx, settings).await?,
+        None => generate(&mut cx, settings, selector.map(|it| (it, kind))).await?,
     };
     let Json(view) = describe(&mut cx, &key, &context)?;
-    let differing = body.differences(kind, &key.settings).map(|field| ignored(field, EXISTS));
+    let differing = body.differences(kind, &key).chain(body.managed.differences(&key.latest));
+    let differing = differing.map(|field| ignored(field, EXISTS));
     let unused = unused_parameter_set(kind, body.parameter_set.as_deref());
     let reads_context = key.settings.derived && key.settings.kind()? == Kind::Ed25519;
     let unread = (!context.is_empty() && !reads_context)
@@ -108,11 +133,16 @@ pub(crate) async fn create(
 }
 
 impl CreateRequest {
-    fn differences(&self, kind: Kind, key: &Settings) -> impl Iterator<Item = &str> {
+    fn differences(
+        &self,
+        kind: Kind,
+        key: &KeyRecord,
+    ) -> impl Iterator<Item = &'static str> + use<> {
+        let (is_shown, key) = (key.shown_kind().is_ok_and(|shown| shown == kind), &key.settings);
         let differs = |given: Option<bool>, stored| given.is_some_and(|given| given != stored);
         let period = self.auto_rotate_period;
         set_fields([
-            ("type", self.kind.is_some() && kind.id() != key.kind),
+            ("type", self.kind.is_some() && !is_shown),
             ("key_size", self.key_size.is_some_and(|size| size != 0 && size != key.key_size)),
             ("derived", differs(self.derived, key.derived)),
             ("convergent_encryption", differs(self.convergent_encryption, key.convergent)),
@@ -132,9 +162,11 @@ pub(super) fn unused_parameter_set(kind: Kind, set: Option<&str>) -> Option<Stri
 }
 
 /// Generates and stores the key that the path names. Returns it with a warning, if there is one.
+/// `on_device` has the managed key to use instead, and the request's `type`.
 pub(super) async fn generate(
     cx: &mut Context<'_>,
     settings: Settings,
+    on_device: Option<(Selector<'_>, Kind)>,
 ) -> Result<(KeyRecord, Option<String>), EngineError> {
     let name = cx.param("name");
     store::check_name(name)?;
@@ -145,7 +177,13 @@ pub(super) async fn generate(
         )));
     }
     cx.admit_new_key()?;
-    let mut latest = make_version(cx, settings.kind()?, settings.key_size).await?;
+    let mut latest = match on_device {
+        Some((selector, _)) => managed::bind(cx, selector).await?,
+        None => make_version(cx, settings.kind()?, settings.key_size).await?,
+    };
+    if let Some((_, kind)) = on_device.filter(|_| settings.shows_version_type) {
+        managed::check_type(&latest, kind.id())?;
+    }
     latest.created_ms = cx.wall_time_ms();
     let mut key = KeyRecord { settings, latest };
     store::prepare(cx, name, &mut key)?;
@@ -254,16 +292,25 @@ pub(crate) async fn configure(
 
 pub(crate) async fn rotate(
     mut cx: Context<'_>,
-    managed: ManagedKey,
+    body: ManagedKey,
 ) -> Result<Json<KeyView>, EngineError> {
-    managed.refuse()?;
     cx.refuse_in_trial()?;
     let mut key = existing(&mut cx, "key not found")?;
     if !key.settings.may_rotate() {
         let message = format!("imported key {} does not allow rotation", cx.param("name"));
         return Err(EngineError::invalid(message));
     }
-    add_generated_version(&mut cx, &mut key).await?;
+    match body.selector(key.settings.is_managed())? {
+        None => add_generated_version(&mut cx, &mut key).await?,
+        Some(_) if !key.settings.is_managed() => {
+            return Err(EngineError::invalid(NEEDS_MANAGED_TYPE));
+        }
+        Some(selector) => {
+            let (name, version) = (cx.param("name"), managed::bind(&mut cx, selector).await?);
+            managed::check_rotation(&key, &version)?;
+            store::add_version(&mut cx, name, &mut key, version)?;
+        }
+    }
     describe(&mut cx, &key, &[])
 }
 
@@ -317,7 +364,7 @@ pub(crate) async fn trim(
         let trimmed = undo_trim::keep(&mut cx, name, &key, oldest)?;
         let written = if let Trimmed::Kept { bytes } = trimmed { bytes } else { 0 };
         let warnings = trash::trim_copies(&mut cx, name, &key, oldest, written)?;
-        state_trim(&mut cx, name, &trimmed)?;
+        state_trim(&mut cx, name, &key.settings, &trimmed)?;
         store::trim(&mut cx, name, &mut key, oldest)?;
         store::save(&mut cx, name, &key)?;
         return Ok(Reply::new(&describe(&mut cx, &key, &[])?.0)?.with_warnings(warnings));
@@ -325,7 +372,12 @@ pub(crate) async fn trim(
     Err(EngineError::invalid(format!("minimum available version {problem}")))
 }
 
-fn state_trim(cx: &mut Context<'_>, name: &str, trimmed: &Trimmed) -> Result<(), EngineError> {
+fn state_trim(
+    cx: &mut Context<'_>,
+    name: &str,
+    key: &Settings,
+    trimmed: &Trimmed,
+) -> Result<(), EngineError> {
     use conclave_mount::internal::consequence::{Consequence, Kind, state};
     let path = format!("{}keys/{name}/trim", cx.request.mount.path);
     if cx.storage().awaits_lost_writes()? {
@@ -334,6 +386,9 @@ fn state_trim(cx: &mut Context<'_>, name: &str, trimmed: &Trimmed) -> Result<(),
     let (kind, fate) = match trimmed {
         Trimmed::Nothing => return Ok(()),
         Trimmed::Kept { .. } => (Kind::RemovedKey, format!("the trash keeps them at {path}")),
+        Trimmed::Erased if key.is_managed() => {
+            (Kind::Erased, "this cannot be undone, but their keys stay on their devices".to_owned())
+        }
         Trimmed::Erased => (Kind::Erased, "they are erased for good".to_owned()),
     };
     let message = format!("the trimmed versions no longer decrypt or verify; {fate}");
@@ -344,5 +399,8 @@ fn state_trim(cx: &mut Context<'_>, name: &str, trimmed: &Trimmed) -> Result<(),
 const AWAITED: &str = "the old nodes of a forced promotion have not reported their lost writes; \
                        versions that they made below this trim will not decrypt until you restore \
                        them as lost values";
+
+const NEEDS_MANAGED_TYPE: &str =
+    "'managed_key_name' and 'managed_key_id' need a key that is created with type=managed_key";
 
 pub(super) const EXISTS: &str = "the key already exists with another value";

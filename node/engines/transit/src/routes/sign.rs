@@ -11,7 +11,7 @@ use super::encrypt::missing_key;
 use super::{first_of, ignored, is_given, refuse_unsupported, set_fields};
 use crate::crypto::hash::Hash;
 use crate::crypto::rsa::{Encoding, Salt};
-use crate::key::{Keyring, Kind, SignOptions};
+use crate::key::{Devices, Keyring, Kind, OpenChoices, SignOptions, Version};
 use crate::text;
 
 /// An item of `batch_input`. It has the fields of the same operation without a batch.
@@ -102,19 +102,32 @@ pub(crate) async fn sign(
     batch.warn_of_unused(&["input", "context", "signature_context"], &ring);
     batch.warnings.extend(body.unused_options(cx.param("urlalgorithm"), ring.kind()));
     let named = body.hash_name(cx.param("urlalgorithm")).and_then(Hash::from_name);
+    if ring.settings().is_managed() {
+        let devices = Devices::open(&mut cx, ring, std::iter::once(number));
+        let results = batch.run_on_devices(devices, move |devices, item| {
+            Box::pin(async move {
+                let (version, input, _) = item.signing(&devices.ring, number, options, named)?;
+                Ok(Signed::new(version, options, &devices.sign(version, options, &input).await?))
+            })
+        });
+        return results.await?.into_reply();
+    }
     let operation = move |ring: &Keyring, item: &SignItem| {
-        let (version, input) = (ring.to_produce(number, "signing")?, item.input()?);
-        if matches!(ring.kind(), Kind::Ecdsa(_)) && options.hash.is_none() {
-            check_digest(&input, named)?;
-        }
-        let (signature, public) = version.sign(options, &item.context()?, &input)?;
-        let base64 = if options.jws { &text::JWS } else { &text::STANDARD };
+        let (version, input, context) = item.signing(ring, number, options, named)?;
+        let (signature, public) = version.sign(options, &context, &input)?;
         let public = public.map(|public| text::encode(&public));
         let (public_key, publickey) = if is_batch { (None, public) } else { (public, None) };
-        let signature = Some(text::with_version(version.number(), &signature, base64));
-        Ok(Signed { signature, key_version: version.number(), public_key, publickey })
+        Ok(Signed { public_key, publickey, ..Signed::new(version, options, &signature) })
     };
     batch.run(&mut cx, ring, operation).await?.into_reply()
+}
+
+impl Signed {
+    fn new(version: &Version, options: SignOptions, signature: &[u8]) -> Self {
+        let base64 = if options.jws { &text::JWS } else { &text::STANDARD };
+        let signature = Some(text::with_version(version.number(), signature, base64));
+        Self { signature, key_version: version.number(), ..Self::default() }
+    }
 }
 
 #[derive(Default, Serialize, JsonSchema)]
@@ -187,11 +200,12 @@ pub(crate) async fn hmac(
     let ring = Keyring::load(&mut cx, body.key_version.into_iter())?.ok_or_else(missing_key)?;
     batch.warn_of_unused(&["input"], &ring);
     let version = ring.to_produce(body.key_version.unwrap_or(0), "HMAC")?;
+    version.check_hmac()?;
     let operation = |item: &SignItem| {
         if item.input.is_none() {
             return Err(EngineError::invalid("missing input for HMAC"));
         }
-        let mac = version.hmac(hash, &item.input()?);
+        let mac = version.hmac(hash, &item.input()?)?;
         Ok(Authenticated {
             hmac: Some(text::with_version(version.number(), &mac, &text::STANDARD)),
         })
@@ -269,22 +283,45 @@ impl SignRequest {
             _ => false,
         };
         let name = self.hash_name(hash_in_path);
+        let open = OpenChoices {
+            hash: name.is_none(),
+            padding: !is_given(self.signature_algorithm.as_deref()),
+            salt: self
+                .salt_length
+                .as_deref()
+                .is_some_and(|it| it.eq_ignore_ascii_case("hash") || it == "-1"),
+        };
         if name == Some("none") {
             if !(prehashed && pkcs1) {
                 return invalid(
                     "hash_algorithm=none requires both prehashed=true and signature_algorithm=pkcs1v15",
                 );
             }
-            return Ok(SignOptions { hash: None, encoding: Encoding::Pkcs1(None), jws });
+            return Ok(SignOptions { hash: None, encoding: Encoding::Pkcs1(None), jws, open });
         }
         let hash = parse_hash(name)?;
         let salt = parse_salt(self.salt_length.as_deref(), hash)?;
         let encoding = if pkcs1 { Encoding::Pkcs1(Some(hash)) } else { Encoding::Pss(hash, salt) };
-        Ok(SignOptions { hash: (!prehashed).then_some(hash), encoding, jws })
+        Ok(SignOptions { hash: (!prehashed).then_some(hash), encoding, jws, open })
     }
 }
 
 impl SignItem {
+    /// The version to sign with, the input and the context.
+    fn signing<'a>(
+        &self,
+        ring: &'a Keyring,
+        number: u64,
+        options: SignOptions,
+        named: Option<Hash>,
+    ) -> Result<(&'a Version, Vec<u8>, Vec<u8>), EngineError> {
+        let (version, input) = (ring.to_produce(number, "signing")?, self.input()?);
+        if matches!(ring.kind(), Kind::Ecdsa(_)) && options.hash.is_none() {
+            check_digest(&input, named)?;
+        }
+        Ok((version, input, self.context()?))
+    }
+
     fn input(&self) -> Result<Vec<u8>, EngineError> {
         let input = self.input.as_deref().ok_or_else(|| EngineError::invalid("missing input"))?;
         text::decode("input", Some(input))
@@ -334,7 +371,7 @@ impl SignItem {
         let (number, given) =
             text::split_version("HMAC to verify", self.proof().unwrap_or_default())?;
         let valid = ring.verify(number, "HMAC", |version| {
-            let expected = version.hmac(hash, &self.input()?);
+            let expected = version.hmac(hash, &self.input()?)?;
             Ok(expected.ct_eq(&text::decode("hmac", Some(given))?).into())
         })?;
         Ok(Verified { valid })

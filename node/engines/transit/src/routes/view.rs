@@ -7,7 +7,7 @@ use conclave_mount::{Context, EngineError, Json, format_time};
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use crate::key::{Event, KeyRecord, Kind, VersionRecord, material, store};
+use crate::key::{Event, KeyRecord, Kind, VersionRecord, managed, material, store};
 use crate::text;
 
 #[derive(Serialize, JsonSchema)]
@@ -99,6 +99,14 @@ enum VersionView {
         certificate_chain: String,
         hybrid_public_key: &'static str,
     },
+    Managed {
+        name: String,
+        creation_time: String,
+        public_key: String,
+        certificate_chain: String,
+        managed_key_name: String,
+        managed_key_id: String,
+    },
 }
 
 #[derive(Serialize, JsonSchema)]
@@ -113,12 +121,13 @@ pub(super) fn describe(
     key: &KeyRecord,
     context: &[u8],
 ) -> Result<Json<KeyView>, EngineError> {
-    let (name, settings, kind) = (cx.param("name"), &key.settings, key.settings.kind()?);
+    let (name, settings, kind) = (cx.param("name"), &key.settings, key.kind()?);
     let mut keys = BTreeMap::new();
     if kind != Kind::Hmac {
         for version in store::versions(cx, name, key, settings.min_decryption_version)? {
             let context = settings.derived.then_some(context);
-            keys.insert(version.number.to_string(), describe_version(kind, &version, context)?);
+            let view = describe_version(version.kind(settings)?, &version, context)?;
+            keys.insert(version.number.to_string(), view);
         }
     }
     let event = |Event { time_ms, version }| EventView { time: format_time(time_ms), version };
@@ -127,7 +136,7 @@ pub(super) fn describe(
     let skipped = Vec::from_iter(gaps.map(|gap| [gap.first.max(settings.oldest()), gap.last]));
     Ok(Json(KeyView {
         name: name.into(),
-        kind: kind.name(),
+        kind: key.shown_kind()?.name(),
         parameter_set: kind.parameter_set(),
         key_size: (kind == Kind::Hmac).then_some(settings.key_size),
         keys: (kind != Kind::Hmac).then_some(keys),
@@ -154,7 +163,7 @@ pub(super) fn describe(
         supports_encryption: kind.encrypts(),
         supports_decryption: kind.encrypts(),
         supports_signing: kind.signs(),
-        supports_derivation: kind.derives(),
+        supports_derivation: settings.kind()?.derives(),
     }))
 }
 
@@ -163,6 +172,19 @@ fn describe_version(
     version: &VersionRecord,
     context: Option<&[u8]>,
 ) -> Result<VersionView, EngineError> {
+    if let Some(binding) = version.binding() {
+        return Ok(VersionView::Managed {
+            name: match kind {
+                Kind::Ecdsa(curve) => curve.name().into(),
+                _ => managed::type_name(binding),
+            },
+            creation_time: format_time(version.created_ms),
+            public_key: material::public_text(kind, version),
+            certificate_chain: material::chain_text(version),
+            managed_key_name: binding.name.clone(),
+            managed_key_id: binding.id.clone(),
+        });
+    }
     if !kind.signs() {
         return Ok(VersionView::Symmetric(version.created_ms / 1000));
     }

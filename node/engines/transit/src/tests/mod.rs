@@ -3,6 +3,8 @@
 mod guards;
 mod legacy;
 mod lifecycle;
+mod managed;
+mod managed_history;
 mod signatures;
 mod warnings;
 
@@ -50,7 +52,7 @@ type Mount = Harness<Router>;
 
 impl Transit for Mount {
     fn send(&mut self, method: &str, path: &str, body: &Value) -> (u16, Value) {
-        use conclave_mount::ErrorCode::{Internal, InvalidRequest, NotFound};
+        use conclave_mount::ErrorCode::{Internal, InvalidRequest, NotFound, Unavailable};
         let operation = match method {
             "GET" => Operation::Read,
             "LIST" => Operation::List,
@@ -70,6 +72,7 @@ impl Transit for Mount {
                     InvalidRequest => 400,
                     NotFound => 404,
                     Internal => 500,
+                    Unavailable => 503,
                     other => panic!("{path}: {other:?}"),
                 };
                 (status, error.message.into())

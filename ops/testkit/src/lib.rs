@@ -38,6 +38,7 @@ mod programs;
 mod python;
 mod service;
 mod slapd;
+mod softhsm;
 mod vault;
 
 mod deprecated;
@@ -65,6 +66,7 @@ pub use retrying::Retrying;
 pub use rustix::process::Signal;
 pub use service::{Service, unprivileged};
 pub use slapd::Slapd;
+pub use softhsm::SoftHsm;
 #[cfg(feature = "tls")]
 pub use tls::tls_config;
 pub use vault::{save_snapshot, start_raft_vault, start_vault};

@@ -6,6 +6,7 @@ use std::time::Duration;
 use conclave_ports::Ports;
 
 use crate::child::{Attachment, Call, Child};
+use crate::dedicated::DedicatedChild;
 use crate::{CallError, Namespace, Supervisor, lock};
 
 /// Calls an [`Instance`](crate::Instance), which it opens again whenever it moves to another child.
@@ -17,6 +18,7 @@ pub struct Client {
     pub(crate) namespace: Namespace,
     pub(crate) name: String,
     pub(crate) is_trial: bool,
+    pub(crate) dedicated: Option<DedicatedChild>,
     setup: Vec<u8>,
     attachment: Mutex<Option<Arc<Attachment>>>,
 }
@@ -32,13 +34,21 @@ impl Client {
         setup: Vec<u8>,
     ) -> Self {
         let (id, attachment) = (supervisor.next_client_id(), Mutex::default());
-        Self { supervisor, ports, id, namespace, name, is_trial: false, setup, attachment }
+        let (is_trial, dedicated) = (false, None);
+        Self { supervisor, ports, id, namespace, name, is_trial, dedicated, setup, attachment }
     }
 
     /// Keeps a client whose settings are being verified apart from those in use.
     #[must_use]
     pub fn on_trial(self) -> Self {
         Self { is_trial: true, ..self }
+    }
+
+    /// Runs the client in `child`, which only clients of the same namespace share.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn dedicated_to(self, child: DedicatedChild) -> Self {
+        Self { dedicated: Some(child), ..self }
     }
 
     /// Sends a request and returns the response, which is untrusted and at most 64 KiB. `callback`

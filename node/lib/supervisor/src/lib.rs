@@ -16,6 +16,7 @@
 //! Messages are opaque bytes. This crate knows nothing about mounts, storage or databases.
 
 mod client;
+mod dedicated;
 mod placement;
 mod sandbox;
 mod self_test;
@@ -39,6 +40,12 @@ pub use sandbox::{PermittedFiles, SANDBOX_FAILURE, Sandbox, Sandboxed, enable_sa
 pub use self_test::{sandbox_refusal, test_child_process};
 pub use serve::{Instance, Parent, serve_if_child};
 pub use supervisor::{Namespace, Supervisor};
+
+/// Items for the other crates of this workspace. They are outside the compatibility promise.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::dedicated::{DedicatedChild, exit_as_hung};
+}
 
 /// Why a call has no response. Unless the variant says otherwise, the call may have taken effect.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]

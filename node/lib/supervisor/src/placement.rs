@@ -18,6 +18,8 @@ pub(crate) enum Lane {
     FirstSuspects,
     SecondSuspects,
     Quarantine,
+    /// The [`DedicatedChild`](crate::dedicated::DedicatedChild) with this ID.
+    Dedicated(u64),
 }
 
 /// A client that was open in a child when it crashed.

@@ -17,12 +17,13 @@ use crate::{ARGUMENT, Exit};
 /// Runs a child until it ends or `watch` completes. The process is gone when this returns.
 pub(crate) async fn run(
     kind: &'static str,
+    mut command: Command,
     has_low_priority: bool,
     child: &Child,
     mut frames: UnboundedReceiver<Frame>,
     watch: impl Future<Output = Exit>,
 ) -> Exit {
-    let mut process = match command(kind).spawn() {
+    let mut process = match command.spawn() {
         Ok(process) => process,
         Err(error) => return Exit::NotStarted(error.to_string()),
     };

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, Write as _};
-use std::os::fd::AsFd as _;
+use std::os::fd::{AsFd as _, OwnedFd};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
@@ -18,6 +18,7 @@ use tokio::io::BufReader;
 use tokio::net::unix::pipe;
 use tokio::signal::unix::{SignalKind, signal};
 
+use crate::dedicated::exit;
 use crate::frame::{CALLBACK_BYTES_MAX, CALLBACKS_MAX, Frame, Kind};
 use crate::process::PROGRAM;
 use crate::watchdog::{CHECK_INTERVAL, HUNG_STATUS, Pulse, Watchdog};
@@ -40,8 +41,11 @@ pub struct Parent {
 /// Creates an instance from its client's setup message.
 type Open = fn(&[u8], &Ports) -> Arc<dyn Instance>;
 
+/// Its lock keeps the main thread's reports from splitting a frame.
+type Output = Arc<Mutex<File>>;
+
 struct Link {
-    output: File,
+    output: Output,
     calls: Mutex<BTreeMap<u64, AbortHandle>>,
     /// The last callback's id, and the open callbacks with their calls.
     callbacks: Mutex<(u64, BTreeMap<u64, Waiter>)>,
@@ -62,19 +66,21 @@ pub fn serve_if_child(supervisor: &Supervisor, open: Open) {
     let thread = std::thread::Builder::new().stack_size(STACK_BYTES);
     let (pulse, mut watchdog) = (Arc::new(Pulse::default()), Watchdog::default());
     let shared = pulse.clone();
-    let serving = confine().and_then(|()| thread.spawn(move || serve(open, shared)));
+    let Ok((input, output)) = confine(supervisor.runs_libraries) else { exit(1) };
+    let reports = output.clone();
+    let serving = thread.spawn(move || serve(open, shared, input, output));
     let mut reported = 0;
     // A serving thread that is stuck would not notice that the node has died.
     while serving.as_ref().is_ok_and(|thread| !thread.is_finished()) && getppid() == node {
         if watchdog.is_hung(&pulse) {
-            std::process::exit(HUNG_STATUS);
+            exit(HUNG_STATUS);
         }
         for _ in 0..CHECK_INTERVAL.as_millis() / MEMORY_INTERVAL.as_millis() {
-            report_memory(&mut reported);
+            report_memory(&reports, &mut reported);
             std::thread::sleep(MEMORY_INTERVAL);
         }
     }
-    std::process::exit(1);
+    exit(1);
 }
 
 impl Parent {
@@ -100,20 +106,27 @@ impl Parent {
 }
 
 /// A child measures itself: it is not dumpable, so `hidepid` hides it from the node.
-fn report_memory(reported: &mut u64) {
+fn report_memory(output: &Output, reported: &mut u64) {
     let bytes = resident::bytes("self", 0);
     if std::mem::replace(reported, bytes) != bytes {
-        let mut output = io::stdout().lock();
-        _ = output
-            .write_all(&Frame::new(Kind::Memory, bytes).encode())
-            .and_then(|()| output.flush());
+        _ = lock(output).write_all(&Frame::new(Kind::Memory, bytes).encode());
     }
 }
 
-fn confine() -> io::Result<()> {
+/// Returns the pipes from and to the node.
+fn confine(runs_libraries: bool) -> io::Result<(OwnedFd, Output)> {
     harden()?;
-    lower_limit(Resource::Data, MEMORY_BYTES_MAX)?;
-    Ok(())
+    let input = io::stdin().as_fd().try_clone_to_owned()?;
+    let output = io::stdout().as_fd().try_clone_to_owned()?;
+    if runs_libraries {
+        let null = File::options().read(true).write(true).open("/dev/null")?;
+        rustix::stdio::dup2_stdin(&null)?;
+        rustix::stdio::dup2_stdout(&null)?;
+        rustix::stdio::dup2_stderr(&null)?;
+    } else {
+        lower_limit(Resource::Data, MEMORY_BYTES_MAX)?;
+    }
+    Ok((input, Arc::new(Mutex::new(output.into()))))
 }
 
 pub(crate) fn harden() -> io::Result<()> {
@@ -131,20 +144,19 @@ pub(crate) fn lower_limit(resource: Resource, limit: u64) -> io::Result<()> {
     Ok(setrlimit(resource, Rlimit { current: limit, maximum: limit })?)
 }
 
-fn serve(open: Open, pulse: Arc<Pulse>) {
+fn serve(open: Open, pulse: Arc<Pulse>, input: OwnedFd, output: Output) {
     pulse.attach();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let served = runtime.and_then(|runtime| runtime.block_on(receive(open, pulse)));
-    std::process::exit(served.is_err().into());
+    let served = runtime.and_then(|runtime| runtime.block_on(receive(open, pulse, input, output)));
+    exit(served.is_err().into());
 }
 
-async fn receive(open: Open, pulse: Arc<Pulse>) -> io::Result<()> {
+async fn receive(open: Open, pulse: Arc<Pulse>, input: OwnedFd, output: Output) -> io::Result<()> {
     // Service managers and terminals signal every process, but the node still has requests to finish.
     for kind in [SignalKind::hangup(), SignalKind::interrupt(), SignalKind::terminate()] {
         drop(signal(kind)?);
     }
-    let input = pipe::Receiver::from_owned_fd(io::stdin().as_fd().try_clone_to_owned()?)?;
-    let output = io::stdout().as_fd().try_clone_to_owned()?.into();
+    let input = pipe::Receiver::from_owned_fd(input)?;
     let link = Arc::new(Link { output, calls: Mutex::default(), callbacks: Mutex::default() });
     let (mut input, ports) = (BufReader::new(input), conclave_system::ports());
     let clock = ports.clock.clone();
@@ -204,9 +216,7 @@ impl Link {
 
     /// Blocks, which is brief: the node always reads. If it has gone, the main thread exits.
     fn send(&self, frame: &Frame) {
-        // The main thread's reports must not split a frame.
-        let _exclusive = io::stdout().lock();
-        _ = (&self.output).write_all(&frame.encode());
+        _ = lock(&self.output).write_all(&frame.encode());
     }
 }
 

@@ -15,6 +15,7 @@ use crate::{CallError, Client, Exit, lock, process};
 /// The children of one kind. [`serve_if_child`](crate::serve_if_child) enables it.
 pub struct Supervisor {
     pub(crate) kind: &'static str,
+    pub(crate) runs_libraries: bool,
     clients: AtomicU64,
     /// Calls begin and children end under this lock, so no call goes to a child that has ended.
     table: Mutex<Table>,
@@ -40,8 +41,20 @@ type Slot = (Namespace, Lane);
 impl Supervisor {
     /// A supervisor for a `static`. `kind` appears on the children's command line and in metrics.
     pub const fn new(kind: &'static str) -> Self {
+        Self::create(kind, false)
+    }
+
+    /// Like [`Self::new`], for children that load a library of the operator's choice. The library's
+    /// standard streams are `/dev/null`, and only the node's budget limits its memory.
+    #[doc(hidden)]
+    pub const fn for_libraries(kind: &'static str) -> Self {
+        Self::create(kind, true)
+    }
+
+    const fn create(kind: &'static str, runs_libraries: bool) -> Self {
         let table = Mutex::new(Table::new());
-        Self { kind, clients: AtomicU64::new(0), table, enabled: AtomicBool::new(false) }
+        let enabled = AtomicBool::new(false);
+        Self { kind, runs_libraries, clients: AtomicU64::new(0), table, enabled }
     }
 
     /// Whether this program can be started as a child of this kind. If not, create no clients.
@@ -60,10 +73,11 @@ impl Supervisor {
         request: &[u8],
     ) -> Result<Option<Call>, CallError> {
         let (mut table, now) = (lock(&self.table), client.ports.clock.monotonic());
-        let lane = match table.placements.get(&client.namespace) {
+        let lane = match (&client.dedicated, table.placements.get(&client.namespace)) {
+            (Some(child), _) => Lane::Dedicated(child.id),
             _ if client.is_trial => Lane::Trial,
-            Some(placement) => placement.lane(&client.name, client.id, now)?,
-            None => Lane::Shared,
+            (_, Some(placement)) => placement.lane(&client.name, client.id, now)?,
+            (_, None) => Lane::Shared,
         };
         let slot = (client.namespace.clone(), lane);
         match table.children.get(&slot) {
@@ -78,11 +92,13 @@ impl Supervisor {
         table.children.insert(slot.clone(), child.clone());
         let call = client.send(&child, request);
         drop(table);
-        let ports = client.ports.clone();
+        let (ports, mut command) = (client.ports.clone(), process::command(self.kind));
+        command.envs(client.dedicated.iter().flat_map(|child| child.environment.iter().cloned()));
         let task = async move {
             let is_suspect = slot.1 == Lane::Quarantine;
             let watch = self.watch(&slot, &child, &ports);
-            let exit = Box::pin(process::run(self.kind, is_suspect, &child, frames, watch)).await;
+            let running = process::run(self.kind, command, is_suspect, &child, frames, watch);
+            let exit = Box::pin(running).await;
             self.retire(&slot, &child, &exit, &ports).await;
         };
         client.ports.spawn.spawn_contained("child process", task.boxed());
@@ -111,7 +127,8 @@ impl Supervisor {
             let (mut table, now) = (lock(&self.table), ports.clock.monotonic());
             let suspects = child.end(exit);
             table.placements.retain(|_, placement| placement.expire(now));
-            if *lane != Lane::Trial && !matches!(exit, Exit::Stopped | Exit::NotStarted(_)) {
+            let is_placed = !matches!(lane, Lane::Trial | Lane::Dedicated(_));
+            if is_placed && !matches!(exit, Exit::Stopped | Exit::NotStarted(_)) {
                 let placement = table.placements.entry(namespace.clone()).or_default();
                 placement.record_crash(&suspects, exit, now);
             }

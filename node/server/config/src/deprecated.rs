@@ -57,6 +57,7 @@ pub struct Extensions {
     pub local_reads: Option<LocalReads>,
     pub plugins: Option<PluginConfig>,
     memory_budget: Option<u64>,
+    kms_libraries: Vec<crate::internal::KmsLibrary>,
     auto_tls: Option<crate::AutoTls>,
     emulate_vault: bool,
     telemetry: crate::Telemetry,
@@ -160,6 +161,7 @@ fn split(config: NodeConfig) -> (Config, Extensions) {
             local_reads,
             plugins,
             memory_budget,
+            kms_libraries: config.kms_libraries,
             auto_tls,
             emulate_vault,
             hand_over_timeout: config.hand_over_timeout,
@@ -185,6 +187,7 @@ impl From<(Config, Extensions)> for NodeConfig {
             local_reads: extensions.local_reads,
             plugins: extensions.plugins,
             memory_budget: extensions.memory_budget,
+            kms_libraries: extensions.kms_libraries,
             auto_tls: extensions.auto_tls,
             hand_over_timeout: extensions.hand_over_timeout,
             emulate_vault: extensions.emulate_vault,
@@ -227,6 +230,7 @@ mod tests {
             listener "tcp" {}
             storage "raft" { path = "data" node_id = "n" region = "eu" }
             memory_budget = 100000000
+            kms_library "pkcs11" { name = "a" library = "b" }
             backup "a" { interval = "1h" storage_type = "local" path_prefix = "b" thin_out = true }
             backup "b" { interval = "2h" storage_type = "aws-s3" aws_s3_bucket = "one" }
             backup "c" { interval = "3h" storage_type = "google-gcs" google_gcs_bucket = "two" }

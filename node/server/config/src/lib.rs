@@ -19,6 +19,7 @@ mod initialize;
 #[doc(hidden)]
 pub mod internal;
 mod key_service;
+mod kms_library;
 mod labels;
 mod listener;
 mod local_reads;
@@ -143,6 +144,9 @@ pub struct NodeConfig {
     pub plugins: Option<PluginConfig>,
     /// The bytes that child processes and reports may use together, if the operator has set them.
     pub memory_budget: Option<u64>,
+    /// The PKCS#11 libraries for managed keys.
+    #[doc(hidden)]
+    pub kms_libraries: Vec<internal::KmsLibrary>,
     /// Warnings about unknown and ignored keys.
     pub warnings: Vec<String>,
 }
@@ -229,6 +233,7 @@ impl NodeConfig {
             local_reads: local_reads::read(&mut root, &mut warnings)?,
             memory_budget: root.integer("memory_budget", MEMORY_BUDGET_BYTES)?,
             telemetry: telemetry::read(&mut root, &mut warnings)?,
+            kms_libraries: kms_library::read(&mut root, &mut warnings)?,
             plugins: None,
             warnings: Vec::new(),
         };

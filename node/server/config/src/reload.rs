@@ -43,6 +43,7 @@ impl NodeConfig {
             labels,
             local_reads,
             plugins,
+            kms_libraries,
             memory_budget: _,
             storage: _,
             log_file: _,
@@ -83,6 +84,7 @@ impl NodeConfig {
             ("max_lease_ttl", self.settings.max_lease_ttl != *max_lease_ttl),
             ("user_lockout", self.settings.user_lockout != *user_lockout),
             ("local_reads", self.local_reads != *local_reads),
+            ("kms_library", self.kms_libraries != *kms_libraries),
             ("plugin_*", self.plugins != *plugins),
         ];
         changes.into_iter().filter_map(|(name, differs)| differs.then_some(name)).collect()

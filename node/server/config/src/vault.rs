@@ -46,7 +46,6 @@ pub(crate) const ROOT: &[Ignored] = &[
     ("ha_storage", Some("high availability comes from `storage \"raft\"`")),
     ("imprecise_lease_role_tracking", None),
     ("introspection_endpoint", NOT_IMPLEMENTED),
-    ("kms_library", NOT_IMPLEMENTED),
     ("license_path", None),
     ("log_requests_level", Some("use an audit device to log requests")),
     ("log_rotate_bytes", NO_ROTATION),

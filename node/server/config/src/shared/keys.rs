@@ -88,6 +88,8 @@ pub(super) const KEYS: &[(&str, Scope)] = &[
     ("plugin_memory_limit", Node),
     ("plugin_require_sandbox", Node),
     ("unsafe_log_plugin_output", Node),
+    // Its paths and variables belong to the machine. Each node reports the keys that it cannot use.
+    ("kms_library", Node),
     // A node reaches the seal in its own way, and checks it against the stored record.
     ("seal", Node),
     ("seal_mode", Node),

@@ -33,6 +33,7 @@ backup "c" {
 }
 initialize "a" { request "b" { operation = "read" path = "sys/mounts" } }
 acme {}
+kms_library "pkcs11" { name = "a" library = "b" }
 local_reads { max_staleness = "2s" }
 peer_unseal {}
 raft {}

@@ -10,6 +10,7 @@ mod gcp;
 mod pkcs11;
 mod transit;
 
+mod devices;
 mod formats;
 mod remote;
 
@@ -23,6 +24,13 @@ use conclave_ports::Ports;
 use conclave_seal::{Ciphertext, KeyService, KeyServiceConfig, Plaintext};
 use futures::future::{BoxFuture, FutureExt, TryFutureExt};
 use serde_json::Value;
+
+/// Items for the other crates of this workspace. They are outside the compatibility promise.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::devices::KeyDevices;
+    pub use crate::pkcs11::{Pkcs11Library, enable_pkcs11_processes};
+}
 
 /// Creates the client for a `seal` block, without contacting the service.
 ///

@@ -2,11 +2,18 @@
 //!
 //! The key ID in the seal record is `cipher:hex(CKA_ID):CKA_LABEL`, so the old key still decrypts
 //! after the configuration has named a new one. An AES ciphertext starts with its nonce.
+//!
+//! The seal loads its library into the node. Managed keys do not: [`device`] is their side in the
+//! node, and [`host`] is the child process with the library.
 
 mod nonce;
 mod token;
 
-use std::sync::Arc;
+mod device;
+mod host;
+mod messages;
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use conclave_ports::Ports;
 use conclave_seal::{Ciphertext, KeyService};
@@ -19,6 +26,9 @@ use cryptoki::session::Session;
 use zeroize::Zeroizing;
 
 use crate::{Decrypted, Encrypted, Settings};
+pub(crate) use device::Libraries;
+pub use device::Pkcs11Library;
+pub use host::enable_pkcs11_processes;
 use nonce::NONCE_BYTES;
 use token::{Token, describe, parse_number};
 
@@ -43,12 +53,7 @@ impl Hsm {
             ("RSA_PKCS_OAEP", _) | (_, Some(0x9)) => vec![rsa],
             _ => return Err(UNSAFE_MECHANISM.to_owned()),
         };
-        let id = match get("key_id").strip_prefix("0x") {
-            Some(digits) => {
-                hex::decode(digits).map_err(|_| "`key_id` must have hex bytes after 0x")?
-            }
-            None => get("key_id").into(),
-        };
+        let id = parse_key_id(get("key_id")).ok_or("`key_id` must have hex bytes after 0x")?;
         let label = if id.is_empty() {
             settings.required("key_label", &[])?
         } else {
@@ -215,10 +220,25 @@ impl Key {
     }
 
     fn template(&self, attributes: &[Attribute]) -> Vec<Attribute> {
-        let id = (!self.id.is_empty()).then(|| Attribute::Id(self.id.clone()));
-        let label = (!self.label.is_empty()).then(|| Attribute::Label(self.label.clone().into()));
-        attributes.iter().cloned().chain(id).chain(label).collect()
+        template(&self.id, self.label.as_bytes(), attributes)
     }
+}
+
+/// Adds the ID and the label, unless they are empty.
+fn template(id: &[u8], label: &[u8], attributes: &[Attribute]) -> Vec<Attribute> {
+    let id = (!id.is_empty()).then(|| Attribute::Id(id.into()));
+    let label = (!label.is_empty()).then(|| Attribute::Label(label.into()));
+    attributes.iter().cloned().chain(id).chain(label).collect()
+}
+
+/// Text, or hexadecimal after `0x`.
+fn parse_key_id(text: &str) -> Option<Vec<u8>> {
+    text.strip_prefix("0x").map_or_else(|| Some(text.into()), |digits| hex::decode(digits).ok())
+}
+
+/// Locks a mutex whose data stays valid if a holder panics.
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Modules report a bad ciphertext with many codes. Treating them alike leaves no oracle.

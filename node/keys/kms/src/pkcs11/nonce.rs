@@ -12,6 +12,16 @@
 /// Returns `None` if the module's output has an unknown form.
 pub(crate) fn encrypt<E>(
     random: [u8; NONCE_BYTES],
+    gcm: impl FnMut(&mut [u8]) -> Result<Vec<u8>, E>,
+    refuses: impl Fn(&E) -> bool,
+) -> Result<Option<Vec<u8>>, E> {
+    encrypt_to(ENCRYPTED_BYTES, random, gcm, refuses)
+}
+
+/// Like [`encrypt`], for data that has `encrypted_bytes` with its tag.
+pub(crate) fn encrypt_to<E>(
+    encrypted_bytes: usize,
+    random: [u8; NONCE_BYTES],
     mut gcm: impl FnMut(&mut [u8]) -> Result<Vec<u8>, E>,
     refuses: impl Fn(&E) -> bool,
 ) -> Result<Option<Vec<u8>>, E> {
@@ -21,7 +31,7 @@ pub(crate) fn encrypt<E>(
     for (mut buffer, length) in [(random, NONCE_BYTES), (zeroes, NONCE_BYTES), (zeroes, 0)] {
         match gcm(&mut buffer[..length]) {
             Ok(output) => {
-                if let Some(stored) = join(&buffer[..length], &output) {
+                if let Some(stored) = join(&buffer[..length], &output, encrypted_bytes) {
                     return Ok(Some(stored));
                 }
             }
@@ -38,8 +48,8 @@ pub(crate) fn split(stored: &[u8]) -> Option<(&[u8], &[u8])> {
     is_usable(nonce).then_some((nonce, encrypted))
 }
 
-fn join(parameter: &[u8], output: &[u8]) -> Option<Vec<u8>> {
-    let (encrypted, appended) = output.split_at_checked(ENCRYPTED_BYTES)?;
+fn join(parameter: &[u8], output: &[u8], encrypted_bytes: usize) -> Option<Vec<u8>> {
+    let (encrypted, appended) = output.split_at_checked(encrypted_bytes)?;
     let nonce = if appended.is_empty() { parameter } else { appended };
     is_usable(nonce).then(|| [nonce, encrypted].concat())
 }

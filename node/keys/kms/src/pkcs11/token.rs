@@ -84,39 +84,61 @@ impl Token {
         if self.pin_rejected.load(Ordering::Relaxed) {
             return Err(PIN_REJECTED.to_owned());
         }
-        match library.initialize(CInitializeArgs::new(CInitializeFlags::OS_LOCKING_OK)) {
-            Ok(()) | Err(Error::Pkcs11(RvError::CryptokiAlreadyInitialized, _)) => {}
-            Err(error) => return Err(describe(error)),
+        initialize(library).map_err(describe)?;
+        let slot = find_slots(library, self.slot, self.label.as_deref())?[0];
+        let session = open_session(library, slot, self.read_write).map_err(describe)?;
+        if !log_in(&session, &self.pin).map_err(describe)? {
+            self.pin_rejected.store(true, Ordering::Relaxed);
+            return Err(PIN_REJECTED.to_owned());
         }
-        let matches = |slot: &Slot| {
-            let has_label =
-                |label| library.get_token_info(*slot).is_ok_and(|info| info.label() == label);
-            self.slot.is_none_or(|id| id == slot.id())
-                && self.label.as_deref().is_none_or(has_label)
-        };
-        let slots = library.get_slots_with_token().map_err(describe)?;
-        let slot = slots.iter().copied().find(matches).ok_or_else(|| {
-            let ids: Vec<_> = slots.iter().take(SLOTS_SHOWN_MAX).map(Slot::id).collect();
-            format!("no token matches `slot` and `token_label`; the slots with a token are {ids:?}")
-        })?;
-        let session = if self.read_write {
-            library.open_rw_session(slot)
-        } else {
-            // AWS CloudHSM has no read-only sessions.
-            library.open_ro_session(slot).or_else(|_| library.open_rw_session(slot))
-        };
-        let session = session.map_err(describe)?;
-        match session.login(UserType::User, Some(&self.pin)) {
-            Ok(()) | Err(Error::Pkcs11(RvError::UserAlreadyLoggedIn, _)) => Ok((slot, session)),
-            Err(Error::Pkcs11(
-                RvError::PinIncorrect | RvError::PinInvalid | RvError::PinLenRange,
-                _,
-            )) => {
-                self.pin_rejected.store(true, Ordering::Relaxed);
-                Err(PIN_REJECTED.to_owned())
-            }
-            Err(error) => Err(describe(error)),
-        }
+        Ok((slot, session))
+    }
+}
+
+pub(super) fn initialize(library: &Pkcs11) -> Result<(), Error> {
+    match library.initialize(CInitializeArgs::new(CInitializeFlags::OS_LOCKING_OK)) {
+        Err(Error::Pkcs11(RvError::CryptokiAlreadyInitialized, _)) => Ok(()),
+        outcome => outcome,
+    }
+}
+
+/// The slots whose token matches; at least one.
+pub(super) fn find_slots(
+    library: &Pkcs11,
+    id: Option<u64>,
+    label: Option<&str>,
+) -> Result<Vec<Slot>, String> {
+    let matches = |slot: &Slot| {
+        let has_label = |label| library.get_token_info(*slot).is_ok_and(|it| it.label() == label);
+        id.is_none_or(|id| id == slot.id()) && label.is_none_or(has_label)
+    };
+    let slots = library.get_slots_with_token().map_err(describe)?;
+    let matching = Vec::from_iter(slots.iter().copied().filter(matches));
+    Some(matching).filter(|matching| !matching.is_empty()).ok_or_else(|| {
+        let ids: Vec<_> = slots.iter().take(SLOTS_SHOWN_MAX).map(Slot::id).collect();
+        format!("no token matches `slot` and `token_label`; the slots with a token are {ids:?}")
+    })
+}
+
+pub(super) fn open_session(
+    library: &Pkcs11,
+    slot: Slot,
+    read_write: bool,
+) -> Result<Session, Error> {
+    if read_write {
+        return library.open_rw_session(slot);
+    }
+    // AWS CloudHSM has no read-only sessions.
+    library.open_ro_session(slot).or_else(|_| library.open_rw_session(slot))
+}
+
+/// Returns `false` if the token rejects the PIN.
+pub(super) fn log_in(session: &Session, pin: &AuthPin) -> Result<bool, Error> {
+    use RvError::{PinIncorrect, PinInvalid, PinLenRange, UserAlreadyLoggedIn};
+    match session.login(UserType::User, Some(pin)) {
+        Ok(()) | Err(Error::Pkcs11(UserAlreadyLoggedIn, _)) => Ok(true),
+        Err(Error::Pkcs11(PinIncorrect | PinInvalid | PinLenRange, _)) => Ok(false),
+        Err(error) => Err(error),
     }
 }
 

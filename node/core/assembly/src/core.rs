@@ -9,7 +9,7 @@ use conclave_access::{HygieneGauges, Usage};
 use conclave_barrier::{Barrier, NewBarrier};
 use conclave_history::History;
 use conclave_kernel::audit_devices::AuditHead;
-use conclave_kernel::internal::{Review, tend_clock};
+use conclave_kernel::internal::{Review, set_managed_keys, tend_clock};
 use conclave_kernel::join_tokens::{self, JoinToken};
 use conclave_kernel::kernel::CoreParts;
 use conclave_kernel::leases::{self, RevocationRetries};
@@ -25,6 +25,7 @@ use conclave_kernel::{
 use conclave_mount::{Access, HeaderSelection, UndoneChanges};
 use conclave_oidc::provider;
 use conclave_ports::Ports;
+use conclave_sys_api::internal::managed_keys;
 use conclave_sys_api::{AutopilotConfig, CorsCache, CorsRules};
 use zeroize::Zeroizing;
 
@@ -111,6 +112,7 @@ impl Core {
     pub fn new(parts: CoreParts, options: CoreOptions) -> Result<Self, Error> {
         let pipeline = Pipeline::open(parts, options.settings, extensions())?;
         conclave_lost_writes::internal::keep_whole_journal(&pipeline.kernel)?;
+        set_managed_keys(&pipeline.kernel, &managed_keys::Registry);
         let history = History::new(&pipeline.kernel);
         conclave_history::internal::set_sync_holds(&history, conclave_sync::internal::is_held);
         Ok(Self {

@@ -17,3 +17,12 @@ pub use crate::rollback::without_key_names;
 
 pub use conclave_kernel::internal::audit_anchors::SavedAnchors;
 pub use conclave_problems::internal as problems;
+pub use conclave_sys_api::internal::managed_keys;
+
+/// Gives a core the clients for the devices of managed keys.
+pub fn set_key_devices(
+    core: &crate::Core,
+    devices: std::sync::Arc<dyn conclave_mount::internal::managed_keys::Devices>,
+) {
+    managed_keys::set_devices(core.kernel(), devices);
+}

@@ -2,6 +2,10 @@
 
 pub use crate::kept_response::{KeptResponse, keep_cluster_response, parse_fetch};
 pub use crate::key_routes::is_rekey_update;
+/// The registry of keys on devices.
+pub mod managed_keys {
+    pub use crate::managed_keys::{Registry, Unreachable, probe, set_devices, unreachable};
+}
 pub use crate::namespaces::rekey::discard_used_responses;
 pub use crate::recoverability::{Recoverability, RecoverabilityHost, recoverability};
 pub use crate::trash::environment::{Detached, RemovedEnvironment};

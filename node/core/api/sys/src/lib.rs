@@ -25,6 +25,7 @@ mod lease_quotas;
 mod leases;
 mod limit_routes;
 mod locked_users;
+mod managed_keys;
 mod members;
 mod mounts;
 pub mod name_rotation;
@@ -101,6 +102,7 @@ pub fn routes() -> Vec<Endpoint> {
         key_routes::routes(),
         leases::routes(),
         limit_routes::routes(),
+        managed_keys::routes(),
         config_routes::routes(),
         wrapping::routes(),
         autopilot::routes(),

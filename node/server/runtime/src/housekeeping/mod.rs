@@ -149,6 +149,7 @@ impl Housekeeper {
             return;
         }
         core.trim_engine_cache();
+        conclave_core::internal::managed_keys::probe(core.kernel());
         if let Err(error) = core.forget_sealed_namespaces() {
             tracing::warn!(%error, "the namespaces cannot be read");
         }

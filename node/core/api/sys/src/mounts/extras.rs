@@ -1,4 +1,4 @@
-//! Mount settings that the core does not use. They are kept out of the mount table, in one row.
+//! Mount settings that few requests need. They are kept out of the mount table, in one row.
 
 use std::collections::BTreeMap;
 
@@ -48,6 +48,14 @@ impl ExtrasTable {
     fn stored(tx: &mut Transaction) -> Result<Self, Error> {
         Ok(rows::read(tx, &rows::mount_extras())?.unwrap_or_default())
     }
+}
+
+/// The names and IDs of the managed keys that a mount may use.
+pub(crate) fn allowed_managed_keys(
+    tx: &mut Transaction,
+    accessor: &str,
+) -> Result<Vec<String>, Error> {
+    Ok(ExtrasTable::stored(tx)?.of(accessor).allowed_managed_keys)
 }
 
 impl Extras {

@@ -9,6 +9,7 @@ use conclave_kernel::mounts::{BuiltIn, LockoutSettings, MountRecord};
 use conclave_kernel::{Error, Kernel, Response, cleanup};
 use conclave_mount::Hint;
 use conclave_mount::fields::{Boolean, DurationMs, Integer, Object, StringList, StringMap};
+use conclave_mount::internal::Claim;
 use schemars::JsonSchema;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize};
@@ -53,7 +54,7 @@ pub(crate) struct Tuning {
     force_no_cache: Option<Boolean>,
     /// The OIDC key that signs the mount's workload identity tokens. Defaults to `default`.
     identity_token_key: Option<String>,
-    /// Causes a warning: there are no managed keys.
+    /// The names or UUIDs of the managed keys that the mount may use.
     allowed_managed_keys: Option<StringList>,
     /// Causes a warning: no engine delegates authentication.
     delegated_auth_accessors: Option<StringList>,
@@ -90,13 +91,20 @@ impl Tuning {
         let enables_lockout =
             matches!(&self.user_lockout_config, Some(Object(body)) if body.enables_lockout());
         let locks = kernel.engines.of(mount).is_ok_and(|engine| engine.has_login_names());
+        let coverage = kernel.engines.of(mount).ok().and_then(|engine| engine.coverage());
+        let takes_managed_keys =
+            coverage.is_some_and(|it| matches!(it.managed_keys, Claim::Hook(_)));
         let is_unused = |headers| has(headers) && mount.plugin().is_none();
         let headers = "each engine has the headers that it needs";
         let mut warnings = no_effect([
             ("passthrough_request_headers", is_unused(&self.passthrough_request_headers), headers),
             ("allowed_response_headers", is_unused(&self.allowed_response_headers), headers),
             ("force_no_cache", is_on(self.force_no_cache), "caches are never stale"),
-            ("allowed_managed_keys", has(&self.allowed_managed_keys), "there are no managed keys"),
+            (
+                "allowed_managed_keys",
+                has(&self.allowed_managed_keys) && !takes_managed_keys,
+                "only the PKI, SSH and transit engines use managed keys",
+            ),
             (
                 "delegated_auth_accessors",
                 has(&self.delegated_auth_accessors),

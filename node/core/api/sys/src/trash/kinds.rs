@@ -9,6 +9,7 @@ use super::{environment, password_policy, policy, quotas};
 const OWN: &[restorable::Kind] = &[
     restorable::Kind::of::<policy::DeletedPolicy>(),
     restorable::Kind::of::<password_policy::DeletedPolicy>(),
+    restorable::Kind::of::<crate::managed_keys::KeyRecord>(),
     restorable::Kind::of::<quotas::SavedQuotas>(),
     restorable::Kind::of::<environment::RemovedEnvironment>(),
 ];

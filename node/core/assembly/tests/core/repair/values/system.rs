@@ -186,6 +186,7 @@ const KINDS: &[(&str, Treatment)] = &[
     ("lease-wheel", INDEX),
     ("leases", TestedIn("repair::leases")),
     ("lock-outs", SHORT_LIVED),
+    ("managed-keys", Handled),
     ("mount-extras", Named("a new mount returns with them; other changes must be tuned again")),
     ("mounts", Handled),
     ("namespace-secrets", INDEX),

@@ -2,10 +2,10 @@
 //!
 //! | Rows | Content | Module |
 //! |---|---|---|
-//! | `catalog`, `keys/` | Issuers, URLs and private keys | `catalog` |
+//! | `catalog`, `keys/` | Issuers, URLs, and private or managed keys | `catalog` |
 //! | `roles/` | Roles | `role` |
 //! | `certs/`, `expiry/`, `revoked/` | Certificates and revocations | `store` |
-//! | `crl` | CRL settings and generation | `crl` |
+//! | `crl`, `published/` | CRL settings, and the CRLs of managed keys | `crl` |
 //! | `tidy/` | The schedule and the last run | `tidy` |
 //! | `acme/` | Accounts, orders and spent nonces | `acme` |
 //!
@@ -32,7 +32,7 @@ mod fields;
 mod settings;
 mod syntax;
 
-use conclave_mount::internal::{Claim, Coverage, Facts, LostMount, NO_MANAGED_KEYS, SettingsRow};
+use conclave_mount::internal::{Claim, Coverage, Facts, LostMount, SettingsRow};
 use conclave_mount::{Operation, Router};
 
 /// The `pki` engine.
@@ -76,6 +76,7 @@ pub fn engine() -> Router {
         .with_undone_changes(store::revocations::undone)
         .repairs("*row", repair::row)
         .local_job(crl::JOB, crl::job)
+        .local_job(crl::published::JOB, crl::published::job)
         .local_job(gauges::JOB, gauges::job)
         .local_job(tidy::STEP_JOB, tidy::step)
         .local_job(tidy::AUTO_JOB, tidy::start_scheduled)
@@ -121,5 +122,5 @@ const COVERAGE: Coverage = Coverage {
     sync: Claim::NotApplicable("a private key is returned only once"),
     pause: Claim::NotApplicable("it changes no external system"),
     password_check: Claim::NotApplicable("it keeps no credential of an external system"),
-    managed_keys: NO_MANAGED_KEYS,
+    managed_keys: Claim::Hook(catalog::bound_keys),
 };

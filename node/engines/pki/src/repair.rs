@@ -21,7 +21,7 @@ pub(crate) fn row(cx: &mut Context<'_>, lost: &mut LostRow<'_>) -> Result<()> {
         (revocations::DIRECTORY, _) => shard(cx, lost)?,
         (catalog::ROW, _) => issuers(cx, lost)?,
         ("acme", _) => acme::repair::row(cx, lost)?,
-        ("expiry", _) | ("tidy", "run") => lost.ignore(),
+        ("expiry" | crl::published::DIRECTORY, _) | ("tidy", "run") => lost.ignore(),
         ("crl", _) => {
             let own = crl::State::load(cx)?.config;
             if lost.decode::<crl::State>()?.is_some_and(|old| old.config == own) {

@@ -11,9 +11,9 @@ use serde::Deserialize;
 use super::directory::Directory;
 use super::problem::{Kind, Outcome};
 use super::records::{Order, Status};
-use super::request::Call;
+use super::request::{Call, serve_signed};
 use super::{jws, order};
-use crate::error::Cause;
+use crate::error::{Cause, Result};
 use crate::fields::now;
 use crate::issuance::{Draft, Lifetime, Overrun};
 use crate::routes::revoke::unless_expired;
@@ -24,7 +24,11 @@ struct FinalizeRequest {
     csr: String,
 }
 
-pub(super) fn finalize(cx: &mut Context<'_>, call: &Call<'_>) -> Outcome<Raw> {
+pub(super) async fn finalize(cx: Context<'_>) -> Result<Raw> {
+    serve_signed(cx, |cx, call| Box::pin(issue(cx, call))).await
+}
+
+async fn issue(cx: &mut Context<'_>, call: &Call<'_>) -> Outcome<Raw> {
     let Directory { config, role, role_name, ca, .. } = call.directory;
     let mut order = order::load(cx, call)?;
     Kind::OrderNotReady.unless(order.status(cx)? == Status::Ready, "the order is not ready")?;
@@ -43,7 +47,8 @@ pub(super) fn finalize(cx: &mut Context<'_>, call: &Call<'_>) -> Outcome<Raw> {
     if !config.allow_role_ext_key_usage || role_name.is_empty() {
         draft.set(extension::extended_key_usage(vec![oid::SERVER_AUTH]).internal()?);
     }
-    let (certificate, _) = draft.sign(&csr.public_key, ca)?;
+    draft.place_below(ca)?;
+    let (certificate, _) = ca.key.for_anonymous(draft.sign_placed(cx, &csr.public_key, ca)).await?;
 
     order.chain = format!("{}\n{}\n", certificate.to_pem(), ca.issuer.chain_pem());
     (order.serial_number, order.not_after) =

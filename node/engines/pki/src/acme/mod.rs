@@ -61,7 +61,7 @@ macro_rules! directory {
         post(
             concat!($prefix, "order/:order_id/finalize"),
             "Submit an ACME order's CSR.",
-            signed(certificate::finalize),
+            certificate::finalize,
         )
         .does($signs.issuing(CredentialKind::Certificate))
         .public()

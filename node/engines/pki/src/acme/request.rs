@@ -3,6 +3,7 @@
 use std::future::ready;
 
 use conclave_mount::{Context, Handler, Raw};
+use futures::future::BoxFuture;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
@@ -33,12 +34,30 @@ impl Call<'_> {
     pub(super) fn body<T: DeserializeOwned>(&self) -> std::result::Result<T, Problem> {
         jws::parse(if self.payload.is_empty() { b"{}" } else { &self.payload })
     }
+
+    fn spend(
+        &self,
+        cx: &mut Context<'_>,
+        nonce: nonce::Unspent,
+        outcome: Outcome<Raw>,
+    ) -> Outcome<Raw> {
+        // A stranger's failed request stores nothing.
+        if outcome.is_ok() || self.account.is_some() {
+            nonce.spend(cx)?;
+        }
+        outcome
+    }
 }
 
 pub(super) fn unsigned(
     handler: impl Fn(&mut Context<'_>, &Directory) -> Outcome<Raw> + Send + Sync + 'static,
 ) -> impl for<'a> Handler<'a, (), Raw> {
-    move |mut cx: Context<'_>| ready(serve(&mut cx, &handler))
+    move |mut cx: Context<'_>| {
+        ready(Directory::of(&mut cx).map_or_else(report, |directory| {
+            let outcome = handler(&mut cx, &directory);
+            complete(&mut cx, &directory, outcome)
+        }))
+    }
 }
 
 pub(super) fn signed(
@@ -47,23 +66,30 @@ pub(super) fn signed(
     unsigned(move |cx, directory| {
         let (call, nonce) = authenticate(cx, directory)?;
         let outcome = handler(cx, &call);
-        // A stranger's failed request stores nothing.
-        if outcome.is_ok() || call.account.is_some() {
-            nonce.spend(cx)?;
-        }
-        outcome
+        call.spend(cx, nonce, outcome)
     })
 }
 
-fn serve(
-    cx: &mut Context<'_>,
-    handler: impl Fn(&mut Context<'_>, &Directory) -> Outcome<Raw>,
+/// [`signed`] for a handler that waits.
+pub(super) async fn serve_signed(
+    mut cx: Context<'_>,
+    handler: for<'a> fn(&'a mut Context<'_>, &'a Call<'_>) -> BoxFuture<'a, Outcome<Raw>>,
 ) -> Result<Raw> {
-    let directory = match Directory::of(cx) {
+    let directory = match Directory::of(&mut cx) {
         Ok(directory) => directory,
         Err(failure) => return report(failure),
     };
-    Ok(handler(cx, &directory)
+    let handling = async {
+        let (call, nonce) = authenticate(&mut cx, &directory)?;
+        let outcome = handler(&mut cx, &call).await;
+        call.spend(&mut cx, nonce, outcome)
+    };
+    let outcome = handling.await;
+    complete(&mut cx, &directory, outcome)
+}
+
+fn complete(cx: &mut Context<'_>, directory: &Directory, outcome: Outcome<Raw>) -> Result<Raw> {
+    Ok(outcome
         .or_else(report)?
         .with_header("replay-nonce", nonce::make(cx)?)
         .with_header("link", format!("<{}>;rel=\"index\"", directory.url("directory"))))

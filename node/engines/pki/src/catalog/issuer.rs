@@ -4,11 +4,12 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
 
 use conclave_mount::Context;
-use conclave_x509::{Algorithm, Certificate, Extension, Hash, PrivateKey, Signer, extension};
+use conclave_x509::internal::{Signatory, Unsigned};
+use conclave_x509::{Algorithm, Certificate, Extension, Hash, extension};
 
 use super::chain::{CHAIN_MAX, Hierarchy, Member, ancestry, sole_path};
 use super::path::Defect;
-use super::{Catalog, CatalogRecord, IssuerRecord, private_key};
+use super::{CaKey, Catalog, CatalogRecord, IssuerRecord};
 use crate::error::{Cause, Result, ensure};
 
 /// A hash of a CA's subject and key. Reissued and cross-signed certificates of one CA share it, and
@@ -48,10 +49,10 @@ pub(crate) struct Link {
     pub(crate) is_root: bool,
 }
 
-/// An issuer with its private key.
+/// An issuer with its key.
 pub(crate) struct Ca {
     pub(crate) issuer: Arc<Issuer>,
-    pub(crate) key: Arc<PrivateKey>,
+    pub(crate) key: Arc<CaKey>,
 }
 
 impl Ca {
@@ -64,20 +65,33 @@ impl Ca {
 
     pub(crate) fn of(cx: &mut Context<'_>, issuer: Arc<Issuer>) -> Result<Self> {
         ensure!(!issuer.key_id.is_empty(), "issuer {} has no private key", issuer.record.id);
-        Ok(Self { key: private_key(cx, &issuer.key_id)?, issuer })
+        Ok(Self { key: CaKey::load(cx, &issuer.key_id)?, issuer })
     }
 
     pub(crate) fn certificate(&self) -> &Certificate {
         &self.issuer.own.certificate
     }
 
-    pub(crate) fn signer(&self, algorithm: Algorithm) -> Signer<'_> {
-        Signer { name: &self.certificate().subject, key: &self.key, algorithm }
+    /// Signs what `encode` returns, with `algorithm` unless a device allows only another.
+    pub(crate) async fn sign<T>(
+        &self,
+        cx: &mut Context<'_>,
+        algorithm: Algorithm,
+        encode: impl FnOnce(&Signatory<'_>) -> Result<Unsigned<T>>,
+    ) -> Result<T> {
+        let key = self.key.open(cx)?;
+        key.complete(encode(&key.signatory(&self.certificate().subject, algorithm))?).await
     }
 
-    pub(crate) fn revocation_signer(&self) -> Signer<'_> {
+    /// The algorithm for CRLs and OCSP responses.
+    pub(crate) fn revocation_algorithm(&self) -> Algorithm {
         let configured = self.issuer.record.settings.revocation_algorithm();
-        self.signer(configured.unwrap_or(self.key.key_type().algorithm()))
+        configured.unwrap_or(self.key.key_type().algorithm())
+    }
+
+    /// Whether its key is on a device that it cannot use, or that failed this node's last call.
+    pub(crate) fn is_away(&self, cx: &mut Context<'_>) -> bool {
+        !self.key.open(cx).is_ok_and(|key| key.as_managed().is_none_or(|key| !key.is_away()))
     }
 
     pub(crate) fn authority_key_id(&self) -> Result<Extension> {

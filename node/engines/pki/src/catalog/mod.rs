@@ -6,6 +6,7 @@
 pub(crate) mod chain;
 pub(crate) mod deleted;
 mod issuer;
+mod key;
 mod path;
 mod record;
 pub(crate) mod repair;
@@ -13,11 +14,12 @@ mod urls;
 
 use std::sync::Arc;
 
-use conclave_mount::{Change, Context, EngineError, Storage, UndoneChanges};
-use conclave_x509::{Certificate, PrivateKey};
+use conclave_mount::{Change, Context, Storage, UndoneChanges};
+use conclave_x509::Certificate;
 use prost::Message;
 
 pub(crate) use issuer::{Authority, Ca, Issuer, Link, authority_of};
+pub(crate) use key::{CaKey, bound_keys};
 pub(crate) use path::unknown_critical_extensions;
 pub(crate) use record::{
     CRL_SIGNING, CatalogRecord, ISSUING, IssuerRecord, IssuerSettings, IssuerUpdate, KeyRecord,
@@ -25,7 +27,7 @@ pub(crate) use record::{
 };
 pub(crate) use urls::{Cluster, ClusterUpdate, Urls, UrlsUpdate};
 
-use crate::error::{Cause, Result, ensure, invalid};
+use crate::error::{Result, ensure, invalid};
 use crate::{crl, gauges};
 use record::{PrivateKeyRecord, key_row};
 
@@ -55,6 +57,9 @@ impl Catalog {
         record.check_names()?;
         cx.store(ROW, record)?;
         gauges::start(cx)?;
+        if record.keys.iter().any(|key| key.is_managed) {
+            crl::published::enable(cx)?;
+        }
         crl::rotate(cx)
     }
 
@@ -102,11 +107,6 @@ impl Catalog {
     }
 }
 
-pub(crate) fn private_key(cx: &mut Context<'_>, id: &str) -> Result<Arc<PrivateKey>> {
-    let parse = |record: PrivateKeyRecord| PrivateKey::from_der(&record.pkcs8).internal();
-    cx.cached(&key_row(id), parse)?.ok_or_else(|| EngineError::internal("pki: a key is missing"))
-}
-
 /// Reports the CA keys that a backup lacks. After the restore, nothing can revoke the certificates
 /// that they have signed.
 pub(crate) fn undone(storage: &mut dyn Storage, undone: &mut UndoneChanges) -> Result<()> {
@@ -114,8 +114,7 @@ pub(crate) fn undone(storage: &mut dyn Storage, undone: &mut UndoneChanges) -> R
     for key in &catalog.keys {
         let private = storage.load::<PrivateKeyRecord>(&key_row(&key.id))?;
         if private.is_some_and(|private| private.created_ms > undone.backup_wall_ms()) {
-            let reference = if key.name.is_empty() { &key.id } else { &key.name };
-            undone.add(Change::KeyVersions, &format!("key/{reference}"));
+            undone.add(Change::KeyVersions, &key.path());
         }
     }
     Ok(())

@@ -1,12 +1,13 @@
 //! The stored catalog, and the changes that routes make to it.
 
+use conclave_mount::internal::managed_keys::Binding;
 use conclave_mount::{Context, Hint};
-use conclave_x509::{Algorithm, Certificate, Hash, PrivateKey, PublicKey, extension};
+use conclave_x509::{Algorithm, Certificate, Hash, PublicKey, extension};
 use prost::Message;
 use zeroize::ZeroizeOnDrop;
 
 use super::chain::Origin;
-use super::{Cluster, Urls};
+use super::{CaKey, Cluster, Urls};
 use crate::error::{Cause, Result, ensure};
 use crate::fields::make_id;
 use crate::settings::settings;
@@ -58,6 +59,16 @@ pub(crate) struct KeyRecord {
     pub(crate) name: String,
     #[prost(bytes = "vec", tag = "3")]
     pub(super) public_key: Vec<u8>,
+    /// Whether its row has a binding instead of a private key.
+    #[prost(bool, tag = "4")]
+    pub(crate) is_managed: bool,
+}
+
+impl KeyRecord {
+    /// The path that reads it.
+    pub(crate) fn path(&self) -> String {
+        format!("key/{}", if self.name.is_empty() { &self.id } else { &self.name })
+    }
 }
 
 #[derive(Message, ZeroizeOnDrop)]
@@ -68,6 +79,10 @@ pub(super) struct PrivateKeyRecord {
     /// The wall time at which the mount got the key; 0 if an earlier release stored it.
     #[prost(uint64, tag = "2")]
     pub(super) created_ms: u64,
+    /// Replaces `pkcs8` for a key on a device.
+    #[prost(message, optional, tag = "3")]
+    #[zeroize(skip)]
+    pub(super) managed: Option<Binding>,
 }
 
 settings! {
@@ -150,7 +165,7 @@ impl CatalogRecord {
     pub(crate) fn add_key(
         &mut self,
         cx: &mut Context<'_>,
-        key: &PrivateKey,
+        key: &CaKey,
         name: &str,
     ) -> Result<KeyRecord> {
         if self.key_for(key.public_key()).is_none() {
@@ -165,17 +180,29 @@ impl CatalogRecord {
         &mut self,
         cx: &mut Context<'_>,
         id: &str,
-        key: &PrivateKey,
+        key: &CaKey,
         name: &str,
     ) -> Result<KeyRecord> {
+        let pkcs8 = key.private_key().map(|key| key.pkcs8().internal()).transpose()?;
+        let (pkcs8, managed) =
+            (pkcs8.map(|der| der.to_vec()).unwrap_or_default(), key.binding().cloned());
+        let (is_managed, created_ms) = (managed.is_some(), cx.wall_time_ms());
+        let row = PrivateKeyRecord { pkcs8, created_ms, managed };
         if let Some(existing) = self.key_for(key.public_key()) {
+            let id = &existing.id;
+            ensure!(
+                existing.is_managed || !is_managed,
+                "key {id} is a software copy of the managed key; generate a new key on the device"
+            );
+            // The same key may be registered under a new name.
+            if is_managed {
+                cx.store(&key_row(id), &row)?;
+            }
             return Ok(existing.clone());
         }
         let public_key = key.public_key().as_bytes().to_vec();
-        let record = KeyRecord { id: id.to_owned(), name: name.to_owned(), public_key };
-        let pkcs8 = key.pkcs8().internal()?.to_vec();
-        let created_ms = cx.wall_time_ms();
-        cx.store(&key_row(&record.id), &PrivateKeyRecord { pkcs8, created_ms })?;
+        let record = KeyRecord { id: id.to_owned(), name: name.to_owned(), public_key, is_managed };
+        cx.store(&key_row(&record.id), &row)?;
         if self.default_key.is_empty() {
             self.default_key.clone_from(&record.id);
         }

@@ -11,8 +11,9 @@ use conclave_x509::{Certificate, PrivateKey};
 pub use crate::acme::import::{AcmeAccount, acme_binding, acme_config};
 pub use inventory::{Inventory, RevocationRow, StoredCertificate};
 
-use crate::catalog::{Catalog, ISSUING, IssuerSettings, IssuerUpdate, chain};
+use crate::catalog::{CaKey, Catalog, ISSUING, IssuerSettings, IssuerUpdate, chain};
 use crate::crl;
+use crate::error::Cause;
 
 /// Adds a key. Returns its ID, which differs from `id` if the mount already has the key.
 ///
@@ -25,7 +26,8 @@ pub fn key(
     key: &PrivateKey,
 ) -> Result<String, EngineError> {
     let mut catalog = Catalog::edit(cx)?;
-    let record = catalog.add_key_as(cx, id, key, name)?;
+    let copy = PrivateKey::from_der(&key.pkcs8().internal()?).internal()?;
+    let record = catalog.add_key_as(cx, id, &CaKey::Software(copy.into()), name)?;
     Catalog::save(cx, &catalog).map(|()| record.id)
 }
 

@@ -44,13 +44,28 @@ pub(crate) fn hash(signature_bits: i64) -> Result<Hash> {
 }
 
 /// The role chooses for RSA keys. For other keys, the curve decides.
-pub(crate) fn algorithm(signing_key: &PrivateKey, role: &Role) -> Result<Algorithm> {
+pub(crate) fn algorithm(signing_key: KeyType, role: &Role) -> Result<Algorithm> {
     let hash = hash(role.signature_bits)?;
-    Ok(match signing_key.key_type() {
+    Ok(match signing_key {
         KeyType::Rsa(_) if role.use_pss => Algorithm::RsaPss(hash),
         KeyType::Rsa(_) => Algorithm::Rsa(hash),
         other => other.algorithm(),
     })
+}
+
+/// Warns of the role's choices that a device has overridden by signing with `used`.
+pub(crate) fn overridden_choices(used: Algorithm, role: &Role) -> Vec<String> {
+    let (Algorithm::Rsa(used_hash) | Algorithm::RsaPss(used_hash)) = used else {
+        return Vec::new();
+    };
+    let is_met =
+        hash(role.signature_bits).is_ok_and(|hash| [Hash::Sha256, used_hash].contains(&hash));
+    let lacks_pss = role.use_pss && matches!(used, Algorithm::Rsa(_));
+    if is_met && !lacks_pss {
+        return Vec::new();
+    }
+    let fields = [("use_pss", lacks_pss), ("signature_bits", !is_met)];
+    no_effect(fields, &format!("the managed key signs only with {used}"))
 }
 
 /// Warns of the role's choices that [`algorithm`] cannot apply to this key.

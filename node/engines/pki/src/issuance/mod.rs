@@ -7,8 +7,9 @@ pub(crate) mod names;
 mod output;
 
 use conclave_mount::Context;
+use conclave_x509::internal::{Signatory, Unsigned};
 use conclave_x509::{AnyExtension, Certificate, Extension, Name, OtherName, PublicKey};
-use conclave_x509::{CertificateTemplate, Serial, Signer, extension, oid};
+use conclave_x509::{CertificateTemplate, Serial, extension, oid};
 
 pub(crate) use csr::SentCsr;
 pub(crate) use lifetime::Lifetime;
@@ -105,7 +106,18 @@ impl<'a> Draft<'a> {
     }
 
     /// Returns the certificate and the warnings.
-    pub(crate) fn sign(mut self, key: &PublicKey, ca: &Ca) -> Result<(Certificate, Vec<String>)> {
+    pub(crate) async fn sign(
+        mut self,
+        cx: &mut Context<'_>,
+        key: &PublicKey,
+        ca: &Ca,
+    ) -> Result<(Certificate, Vec<String>)> {
+        self.place_below(ca)?;
+        self.sign_placed(cx, key, ca).await
+    }
+
+    /// Checks the draft against the issuer's chain, and adds the extensions that refer to the issuer.
+    pub(crate) fn place_below(&mut self, ca: &Ca) -> Result<()> {
         self.warnings.extend(ca.issuer.check_path()?);
         self.warnings.extend(ca.issuer.check_names(&self.subject, &self.extensions)?);
         self.warnings.extend(ca.issuer.usage_warnings(&self.extensions));
@@ -114,16 +126,32 @@ impl<'a> Draft<'a> {
         }
         self.set([ca.authority_key_id()?]);
         self.set(ca.issuer.urls.clone()?);
-        let algorithm = keys::algorithm(&ca.key, self.role)?;
-        self.sign_as(key, &ca.signer(algorithm))
+        Ok(())
     }
 
-    pub(crate) fn sign_as(
+    /// The rest of [`sign`](Self::sign).
+    pub(crate) async fn sign_placed(
+        mut self,
+        cx: &mut Context<'_>,
+        key: &PublicKey,
+        ca: &Ca,
+    ) -> Result<(Certificate, Vec<String>)> {
+        let algorithm = keys::algorithm(ca.key.key_type(), self.role)?;
+        let mut warnings = std::mem::take(&mut self.warnings);
+        let certificate = ca.sign(cx, algorithm, |signer| self.encode(key, signer, &mut warnings));
+        Ok((certificate.await?, warnings))
+    }
+
+    /// Adds its remaining warnings to `warnings`.
+    pub(crate) fn encode(
         self,
         key: &PublicKey,
-        signer: &Signer<'_>,
-    ) -> Result<(Certificate, Vec<String>)> {
-        let Self { subject, not_after, warnings, role, serial, now, mut extensions, .. } = self;
+        signer: &Signatory<'_>,
+        warnings: &mut Vec<String>,
+    ) -> Result<Unsigned<Certificate>> {
+        let Self { subject, not_after, role, serial, now, mut extensions, .. } = self;
+        warnings.extend(self.warnings);
+        warnings.extend(keys::overridden_choices(signer.algorithm, role));
         let has = |id| extensions.iter().any(|extension| extension.extn_id == id);
         let is_named = !subject.as_bytes().is_empty() || has(oid::SUBJECT_ALT_NAME);
         ensure!(is_named, "a certificate needs a common_name, a subject or an alternative name");
@@ -139,6 +167,6 @@ impl<'a> Draft<'a> {
         let mut template =
             CertificateTemplate::new(serial, subject, validity, public_key, extensions);
         template.other_extensions = self.other_extensions;
-        Ok((template.sign(signer).internal()?, warnings))
+        template.unsigned(signer).internal()
     }
 }

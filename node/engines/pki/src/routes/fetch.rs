@@ -92,7 +92,7 @@ async fn default_chain(mut cx: Context<'_>) -> Result<Json<Fetched>> {
 
 async fn default_crl(mut cx: Context<'_>) -> Result<Json<Fetched>> {
     cx.offload().await;
-    Ok(Json(Fetched { certificate: crl_pem(&mut cx)?, ..Fetched::default() }))
+    Ok(Json(Fetched { certificate: crl_pem(&mut cx).await?, ..Fetched::default() }))
 }
 
 #[derive(Serialize, JsonSchema)]
@@ -120,7 +120,7 @@ pub(super) struct CrlResponse {
 
 async fn issuer_crl(mut cx: Context<'_>) -> Result<Json<CrlResponse>> {
     cx.offload().await;
-    Ok(Json(CrlResponse { crl: crl_pem(&mut cx)? + "\n" }))
+    Ok(Json(CrlResponse { crl: crl_pem(&mut cx).await? + "\n" }))
 }
 
 async fn raw_certificate(mut cx: Context<'_>) -> Result<Raw> {
@@ -148,7 +148,7 @@ async fn raw_chain(mut cx: Context<'_>) -> Result<Raw> {
 async fn raw_crl(mut cx: Context<'_>) -> Result<Raw> {
     cx.offload().await;
     let Some(issuer) = optional_issuer(&mut cx)? else { return Ok(Raw::empty(204)) };
-    let Some(crl) = requested_crl(&mut cx, &issuer)? else {
+    let Some(crl) = requested_crl(&mut cx, &issuer).await? else {
         let is_named = !cx.param("issuer_ref").is_empty();
         return if is_named { Err(no_crl(&issuer)) } else { Ok(Raw::empty(204)) };
     };
@@ -165,18 +165,18 @@ fn optional_issuer(cx: &mut Context<'_>) -> Result<Option<std::sync::Arc<Issuer>
     if reference.is_empty() { Ok(found.ok()) } else { found.map(Some).map_err(gone) }
 }
 
-fn crl_pem(cx: &mut Context<'_>) -> Result<String> {
+async fn crl_pem(cx: &mut Context<'_>) -> Result<String> {
     let (reference, catalog) = (cx.param("issuer_ref"), Catalog::load(cx)?);
     let missing = |error| if reference.is_empty() { error } else { gone(error) };
     let issuer = catalog.issuer(reference).map_err(missing)?;
-    let crl = requested_crl(cx, &issuer)?.ok_or_else(|| no_crl(&issuer))?;
+    let crl = requested_crl(cx, &issuer).await?.ok_or_else(|| no_crl(&issuer))?;
     Ok(pem::encode(CRL.label, &crl.der))
 }
 
-fn requested_crl(cx: &mut Context<'_>, issuer: &Issuer) -> Result<Option<SignedCrl>> {
+async fn requested_crl(cx: &mut Context<'_>, issuer: &Issuer) -> Result<Option<SignedCrl>> {
     let path = cx.request.path.trim_end_matches("/pem").trim_end_matches("/der");
     let is_delta = path.ends_with("/delta") || path.ends_with("/delta-crl");
-    crl::current(cx, issuer.authority, if is_delta { Kind::Delta } else { Kind::Full })
+    crl::current(cx, issuer.authority, if is_delta { Kind::Delta } else { Kind::Full }).await
 }
 
 /// `vault pki health-check` skips an issuer only if the error has Vault's first words.

@@ -4,14 +4,14 @@ use std::sync::Arc;
 
 use conclave_mount::effects::CHANGES;
 use conclave_mount::{Context, Endpoint, Reply, post};
-use conclave_x509::{CertificateRequest, PrivateKey, Signer, extension};
+use conclave_x509::{CertificateRequest, extension};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::ca_constraints::Constraints;
 use super::ca_fields::{CaFields, path_length};
 use super::keys::NewKey;
-use crate::catalog::{self, Catalog, CatalogRecord, DEFAULT, IssuerSettings};
+use crate::catalog::{self, CaKey, Catalog, CatalogRecord, DEFAULT, IssuerSettings};
 use crate::catalog::{KeyRecord, authority_of};
 use crate::error::{Cause, Result};
 use crate::fields::{given, make_id, no_effect};
@@ -19,9 +19,9 @@ use crate::issuance::{Draft, ExportedKey, Issued, keys};
 use crate::store::Stored;
 
 pub(crate) fn routes() -> impl IntoIterator<Item = Endpoint> {
-    const ROOT: &str = "Generate a root CA with an internal, exported or existing key.";
+    const ROOT: &str = "Generate a root CA with an internal, exported, existing or kms key.";
     const CSR: &str =
-        "Generate an intermediate CA's CSR with an internal, exported or existing key.";
+        "Generate an intermediate CA's CSR with an internal, exported, existing or kms key.";
     [
         post("root/generate/:exported", ROOT, root),
         post("issuers/generate/root/:exported", ROOT, root),
@@ -37,10 +37,6 @@ pub(crate) fn routes() -> impl IntoIterator<Item = Endpoint> {
 struct KeyChoice {
     /// The key for the type `existing`. Defaults to the default key.
     key_ref: Option<String>,
-    /// Not supported.
-    managed_key_name: Option<String>,
-    /// Not supported.
-    managed_key_id: Option<String>,
     #[serde(flatten)]
     new: NewKey,
 }
@@ -51,19 +47,15 @@ impl KeyChoice {
         cx: &mut Context<'_>,
         catalog: &mut CatalogRecord,
         warnings: &mut Vec<String>,
-    ) -> Result<(KeyRecord, Arc<PrivateKey>)> {
-        let managed = [
-            ("managed_key_name", given(&self.managed_key_name).is_some()),
-            ("managed_key_id", given(&self.managed_key_id).is_some()),
-        ];
-        warnings.extend(no_effect(managed, "managed keys are not supported"));
+    ) -> Result<(KeyRecord, Arc<CaKey>)> {
+        warnings.extend(self.new.unused_managed_key(cx));
         if !matches!(cx.param("exported"), "existing" | "") {
             let has_reference = given(&self.key_ref).is_some_and(|one| one != DEFAULT);
             warnings.extend(no_effect([("key_ref", has_reference)], "a new key is generated"));
-            return self.new.generate(cx, catalog).await;
+            return self.new.generate(cx, catalog, warnings).await;
         }
         let record = Catalog::load(cx)?.key(given(&self.key_ref).unwrap_or_default())?;
-        let key = catalog::private_key(cx, &record.id)?;
+        let key = CaKey::load(cx, &record.id)?;
         warnings.extend(self.new.unused(&record, key.key_type()));
         Ok((record, key))
     }
@@ -112,15 +104,16 @@ async fn root(mut cx: Context<'_>, body: RootRequest) -> Result<Reply<RootRespon
     draft.warnings.extend(body.ca.warnings(key.key_type(), key.key_type()));
     draft.warnings.extend(body.ca.output.unused_key_format(NewKey::exported(&cx, &key)));
     draft.set([extension::authority_key_id(&key.public_key().id()).internal()?]);
-    let (name, algorithm) = (&draft.subject.clone(), keys::algorithm(&key, &role)?);
-    let signer = Signer { name, key: &key, algorithm };
-    let (certificate, warnings) = draft.sign_as(key.public_key(), &signer)?;
+    let (name, signing_key, mut warnings) = (draft.subject.clone(), key.open(&mut cx)?, Vec::new());
+    let signer = signing_key.signatory(&name, keys::algorithm(key.key_type(), &role)?);
+    let unsigned = draft.encode(key.public_key(), &signer, &mut warnings)?;
+    let certificate = signing_key.complete(unsigned).await?;
     let issued = body.ca.output.issued(&certificate, None, NewKey::exported(&cx, &key))?;
 
     let issuer_name = body.issuer_name.unwrap_or_default();
     let mut settings = IssuerSettings::initial();
     settings.issuer_name.clone_from(&issuer_name);
-    settings.set_revocation_algorithm(algorithm);
+    settings.set_revocation_algorithm(signer.algorithm);
     catalog.add_issuer(&issuer_id, &certificate, settings);
     catalog::chain::link_new_issuers(&mut catalog)?;
     Catalog::save(&mut cx, &catalog)?;
@@ -174,11 +167,11 @@ async fn intermediate(mut cx: Context<'_>, body: CsrRequest) -> Result<Reply<Csr
     warnings.extend(body.ca.warnings(key.key_type(), key.key_type()));
     warnings.extend(output.unused_key_format(NewKey::exported(&cx, &key)));
     Catalog::save(&mut cx, &catalog)?;
-    let signer = Signer { name, key: &key, algorithm: keys::algorithm(&key, &role)? };
-    let csr = output.encode(
-        "CERTIFICATE REQUEST",
-        &CertificateRequest::create(&signer, extensions).internal()?,
-    );
+    let signing_key = key.open(&mut cx)?;
+    let signer = signing_key.signatory(name, keys::algorithm(key.key_type(), &role)?);
+    warnings.extend(keys::overridden_choices(signer.algorithm, &role));
+    let unsigned = CertificateRequest::unsigned(&signer, extensions).internal()?;
+    let csr = output.encode("CERTIFICATE REQUEST", &signing_key.complete(unsigned).await?);
     let key = NewKey::exported(&cx, &key).map(|key| output.key(key)).transpose()?;
     let response =
         CsrResponse { csr: output.bundle(key.as_ref(), csr, &[]), key_id: record.id, key };

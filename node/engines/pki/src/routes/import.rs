@@ -9,7 +9,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use zeroize::ZeroizeOnDrop;
 
-use crate::catalog::{Catalog, Issuer, IssuerSettings, Link, chain};
+use crate::catalog::{CaKey, Catalog, Issuer, IssuerSettings, Link, chain};
 use crate::error::{Cause, Result, ensure};
 use crate::fields::{enumerate, make_id, now, rfc3339};
 
@@ -65,7 +65,7 @@ async fn set_signed(mut cx: Context<'_>, body: SignedRequest) -> Result<Reply<Im
 
 #[derive(Default)]
 pub(super) struct Bundle {
-    pub(super) keys: Vec<PrivateKey>,
+    pub(super) keys: Vec<CaKey>,
     certificates: Vec<Certificate>,
     /// The labels of all other blocks.
     ignored: Vec<String>,
@@ -78,7 +78,9 @@ impl Bundle {
         let mut bundle = Self::default();
         for block in pem::blocks(text).field(field)? {
             if block.label.ends_with("PRIVATE KEY") {
-                bundle.keys.push(PrivateKey::from_der(&block.der).field(field)?);
+                bundle
+                    .keys
+                    .push(CaKey::Software(PrivateKey::from_der(&block.der).field(field)?.into()));
             } else if block.label.ends_with("CERTIFICATE") {
                 bundle.certificates.push(Certificate::from_der(&block.der).field(field)?);
             } else if block.label != "EC PARAMETERS" {
@@ -139,7 +141,7 @@ impl Bundle {
     /// What is wrong with the issuers whose chain or key is in the bundle.
     fn warnings(&self, catalog: &Catalog, now: u64) -> Vec<String> {
         let certificates = self.certificates.iter().map(|certificate| &certificate.public_key);
-        let keys = certificates.chain(self.keys.iter().map(PrivateKey::public_key));
+        let keys = certificates.chain(self.keys.iter().map(CaKey::public_key));
         let keys = BTreeSet::from_iter(keys.map(|key| key.as_bytes()));
         let is_sent = |link: &Link| keys.contains(link.certificate.public_key.as_bytes());
         let affected =

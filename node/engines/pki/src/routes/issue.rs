@@ -61,7 +61,7 @@ async fn issue(mut cx: Context<'_>, body: IssueRequest) -> Result<Reply<Issued>>
     let names = body.names.resolve(&role, None)?;
     let draft = leaf.draft(&mut cx, &names)?;
     let key = keys::generate(&mut cx, role.generated_key()?).await?;
-    leaf.finish(&mut cx, draft, Subject::Generated(&key))
+    leaf.finish(&mut cx, draft, Subject::Generated(&key)).await
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -81,7 +81,7 @@ async fn sign(mut cx: Context<'_>, body: SignRequest) -> Result<Reply<Issued>> {
     role.check_key(sent.csr.key_type)?;
     let names = body.common.names.or_user_ids_of(&sent.csr).resolve(&role, Some(&sent.csr))?;
     let draft = leaf.draft(&mut cx, &names)?;
-    leaf.finish(&mut cx, draft, Subject::Sent(&sent))
+    leaf.finish(&mut cx, draft, Subject::Sent(&sent)).await
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -139,7 +139,7 @@ async fn sign_verbatim(mut cx: Context<'_>, body: VerbatimRequest) -> Result<Rep
         ("ext_key_usage", has_purposes && has(oid::EXTENDED_KEY_USAGE)),
     ];
     draft.warnings.extend(no_effect(usages, "the CSR has its own"));
-    leaf.finish(&mut cx, draft, Subject::Sent(&sent))
+    leaf.finish(&mut cx, draft, Subject::Sent(&sent)).await
 }
 
 /// Where a certificate's key comes from.
@@ -163,7 +163,7 @@ impl<'a> Leaf<'a> {
             cx.will_write()?;
         }
         let ca = issuing_ca(cx, &role.issuer_ref)?;
-        if ca.key.key_type().bits() >= SLOW_KEY_BITS {
+        if ca.key.private_key().is_some_and(|key| key.key_type().bits() >= SLOW_KEY_BITS) {
             cx.offload().await;
         }
         Ok(Self { role, request, ca })
@@ -177,7 +177,7 @@ impl<'a> Leaf<'a> {
         Ok(draft)
     }
 
-    fn finish(
+    async fn finish(
         self,
         cx: &mut Context<'_>,
         draft: Draft<'_>,
@@ -188,7 +188,7 @@ impl<'a> Leaf<'a> {
             Subject::Generated(key) => (key.public_key(), Some(key)),
             Subject::Sent(sent) => (&sent.csr.public_key, None),
         };
-        let (certificate, mut warnings) = draft.sign(public_key, &self.ca)?;
+        let (certificate, mut warnings) = draft.sign(cx, public_key, &self.ca).await?;
         if let Subject::Sent(sent) = subject {
             warnings.extend(names.overridden(&certificate));
             warnings.extend(sent.omissions(&certificate));

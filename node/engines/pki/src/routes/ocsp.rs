@@ -1,7 +1,7 @@
 //! The OCSP responder. It reads the revocations themselves, so it never lags behind one.
 
 use conclave_mount::effects::SHOWS;
-use conclave_mount::{Context, Endpoint, Raw, get, post};
+use conclave_mount::{Context, Endpoint, ErrorCode, Raw, get, post};
 use conclave_x509::ocsp::{self, Answer, CertId, Status};
 
 use crate::catalog::{Ca, Catalog, DEFAULT, OCSP_SIGNING};
@@ -19,15 +19,15 @@ pub(crate) fn routes() -> impl IntoIterator<Item = Endpoint> {
 
 async fn from_body(mut cx: Context<'_>) -> Result<Raw> {
     let request = cx.request.raw_body();
-    respond(&mut cx, &request)
+    respond(&mut cx, &request).await
 }
 
 async fn from_path(mut cx: Context<'_>) -> Result<Raw> {
     let request = cx.base64_param("request").unwrap_or_default();
-    respond(&mut cx, &request)
+    respond(&mut cx, &request).await
 }
 
-fn respond(cx: &mut Context<'_>, request: &[u8]) -> Result<Raw> {
+async fn respond(cx: &mut Context<'_>, request: &[u8]) -> Result<Raw> {
     let Ok(request) = ocsp::parse_request(request) else {
         return Ok(Raw::new(CONTENT_TYPE, ocsp::MALFORMED).with_status(400));
     };
@@ -53,8 +53,15 @@ fn respond(cx: &mut Context<'_>, request: &[u8]) -> Result<Raw> {
         };
         answers.push((id, Answer { status, this_update, next_update }));
     }
-    let response = ocsp::respond(&answers, request.nonce, &ca.revocation_signer()).internal()?;
-    Ok(Raw::new(CONTENT_TYPE, response))
+    let signing = ca.sign(cx, ca.revocation_algorithm(), |signer| {
+        ocsp::unsigned_response(&answers, request.nonce, signer).internal()
+    });
+    match ca.key.for_anonymous(signing).await {
+        Err(error) if error.code == ErrorCode::Unavailable => Ok(Raw::new(CONTENT_TYPE, TRY_LATER)),
+        response => Ok(Raw::new(CONTENT_TYPE, response?)),
+    }
 }
 
+/// The unsigned response `tryLater` (RFC 6960, section 2.3). Clients read it only with status 200.
+const TRY_LATER: &[u8] = &[0x30, 0x03, 0x0a, 0x01, 0x03];
 const CONTENT_TYPE: &str = "application/ocsp-response";

@@ -2,16 +2,16 @@
 
 use conclave_mount::effects::{CHANGES, DELETES, SHOWS};
 use conclave_mount::{
-    Context, Credential, Endpoint, Hint, Lease, Response, format_time, get, post,
+    Context, Credential, Endpoint, Hint, Json, Lease, Response, format_time, get, post,
 };
 use conclave_x509::{Certificate, PrivateKey, Serial, pem};
 use schemars::JsonSchema;
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use serde_json::json;
 use zeroize::Zeroizing;
 
 use crate::catalog::Catalog;
-use crate::crl;
+use crate::crl::{self, published};
 use crate::error::{Cause, Result, ensure, invalid};
 use crate::fields::{erasure_time, given, warning};
 use crate::store::{Stored, revocations};
@@ -24,6 +24,7 @@ pub(crate) fn routes() -> impl IntoIterator<Item = Endpoint> {
             .removes()
             .concurrent(),
         get("crl/rotate", "Reissue all CRLs.", rotate).does(CHANGES).removes().writes(),
+        get("crl/status", "Show when the stored CRLs of managed keys expire.", status).does(SHOWS),
         get("crl/rotate-delta", "Do nothing: delta CRLs are always current.", rotated).does(SHOWS),
     ]
 }
@@ -129,6 +130,40 @@ async fn rotate(mut cx: Context<'_>) -> Result<Response> {
 
 async fn rotated(_: Context<'_>) -> Result<Response> {
     Response::json(&json!({"success": true}))
+}
+
+#[derive(Serialize, JsonSchema)]
+struct Status {
+    /// One entry for each CRL that a managed key signs.
+    crls: Vec<StoredCrl>,
+    /// Why the last attempt to sign and store a CRL failed; empty if it succeeded.
+    error: String,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct StoredCrl {
+    issuer_id: String,
+    issuer_name: String,
+    managed_key_name: String,
+    is_delta: bool,
+    /// When the stored CRL expires, in Unix seconds; 0 if none is stored.
+    next_update: u64,
+    /// False if the responding node cannot use the key.
+    is_key_available: bool,
+}
+
+fn status(mut cx: Context<'_>) -> Result<Json<Status>> {
+    let crls = published::wanted(&mut cx)?.into_iter().map(|crl| StoredCrl {
+        issuer_id: crl.ca.issuer.record.id.clone(),
+        issuer_name: crl.ca.issuer.record.settings.issuer_name.clone(),
+        managed_key_name: crl.ca.key.binding().map(|key| key.name.clone()).unwrap_or_default(),
+        is_delta: crl.kind() == crl::Kind::Delta,
+        next_update: crl.next_update().unwrap_or(0),
+        is_key_available: !crl.is_away,
+    });
+    let error =
+        cx.job_failure(published::JOB)?.map(|failure| failure.last_error).unwrap_or_default();
+    Ok(Json(Status { crls: crls.collect(), error }))
 }
 
 const LEASE_SKEW_SECONDS: u64 = 2;

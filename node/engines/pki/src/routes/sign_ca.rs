@@ -74,7 +74,7 @@ async fn intermediate(mut cx: Context<'_>, body: IntermediateRequest) -> Result<
         draft.set([extension::subject_key_id(&id).internal()?]);
     }
 
-    let (certificate, mut warnings) = draft.sign(&csr.public_key, &ca)?;
+    let (certificate, mut warnings) = draft.sign(&mut cx, &csr.public_key, &ca).await?;
     if certificate.subject.as_bytes().is_empty() {
         warnings.push("the CA has no subject, so verifiers will reject its certificates".into());
     }
@@ -157,7 +157,9 @@ async fn self_issued(mut cx: Context<'_>, body: SelfIssuedRequest) -> Result<Rep
     let validity = not_before..=not_after;
     let mut template = CertificateTemplate::new(serial, subject, validity, public_key, extensions);
     template.other_extensions = others;
-    let signed = template.sign(&ca.signer(key_type.algorithm())).internal()?;
+    let signed = ca
+        .sign(&mut cx, key_type.algorithm(), |signer| template.unsigned(signer).internal())
+        .await?;
     let response =
         CrossSigned { certificate: signed.to_pem(), issuing_ca: ca.issuer.own.pem.clone() };
     Ok(Reply::new(&response)?.with_warnings(warnings))

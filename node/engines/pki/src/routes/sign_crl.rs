@@ -62,7 +62,7 @@ async fn merge(mut cx: Context<'_>, body: CrlRequest<Existing>) -> Result<Reply<
             entries.extend(crl.entries);
         }
     }
-    body.sign(&cx, &ca, entries, Vec::new())
+    body.sign(&mut cx, &ca, entries, Vec::new()).await
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -113,7 +113,7 @@ async fn sign(mut cx: Context<'_>, body: CrlRequest<Listed>) -> Result<Reply<Crl
         enumerate(readings.collect()).map(|all| format!("read ambiguous serial numbers: {all}")),
         enumerate(unknown.collect()).map(|all| format!("ignored fields of revoked_certs: {all}")),
     ];
-    let reply = body.sign(&cx, &ca, entries, extensions(&body.entries.extensions)?)?;
+    let reply = body.sign(&mut cx, &ca, entries, extensions(&body.entries.extensions)?).await?;
     Ok(reply.with_warnings(warnings.into_iter().flatten()))
 }
 
@@ -149,9 +149,9 @@ fn signing_ca(cx: &mut Context<'_>) -> Result<Ca> {
 }
 
 impl<Entries> CrlRequest<Entries> {
-    fn sign(
+    async fn sign(
         &self,
-        cx: &Context<'_>,
+        cx: &mut Context<'_>,
         ca: &Ca,
         mut entries: Vec<CrlEntry>,
         mut extensions: Vec<Extension>,
@@ -169,7 +169,10 @@ impl<Entries> CrlRequest<Entries> {
             next_update: (now(cx) + lifetime).min(TIME_MAX),
             extensions,
         };
-        let der = template.sign(entries, &ca.revocation_signer()).field("CRL")?;
+        let algorithm = ca.revocation_algorithm();
+        let der = ca
+            .sign(cx, algorithm, |signer| template.unsigned(entries, signer).field("CRL"))
+            .await?;
         Reply::new(&CrlResponse {
             crl: self.format.unwrap_or(Format::Pem).encode("X509 CRL", &der),
         })

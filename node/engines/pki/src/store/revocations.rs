@@ -73,6 +73,7 @@ pub(crate) fn revoke(
         generation: crl::State::load(cx)?.generation,
     });
     cx.store(&row(serial), &shard)?;
+    crl::published::after_revocation(cx)?;
     match Stored::load(cx, serial)? {
         // Two imported CAs may have used one serial number.
         Some(stored)

@@ -1,7 +1,7 @@
 //! Full and delta CRLs.
 //!
-//! No CRL is stored, so none is bound by the size of a row. The content of a CRL is a function of
-//! the revocations and of [`State`]. A node signs it when it is first requested, and caches it.
+//! The content of a CRL is a function of the revocations and of [`State`]. A node signs it when it is
+//! first requested, and caches it. Only the CRL of a managed key is also [stored](published).
 //!
 //! A rotation starts a new *generation*. Within one, revocations are only added, so their count
 //! identifies the content, and numbers increase on all nodes alike:
@@ -18,19 +18,24 @@
 //!
 //! A rotation that a wrong clock has dated in the future counts as followed by another.
 
+pub(crate) mod published;
+mod serving;
+mod signing;
+
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use bytes::Bytes;
 use conclave_mount::{Context, Hint};
 use conclave_ports::internal::is_future;
-use conclave_x509::{CrlEntry, CrlTemplate, Serial, oid};
+use conclave_x509::Serial;
 use prost::Message;
 
-use crate::catalog::{Authority, CRL_SIGNING, Ca, Catalog};
-use crate::error::{Cause, Result, ensure};
-use crate::fields::{TIME_MAX, now, seconds};
+pub(crate) use serving::current;
+pub(crate) use signing::{Kind, SignedCrl};
+
+use crate::catalog::Authority;
+use crate::error::{Result, ensure};
+use crate::fields::{now, seconds};
 use crate::settings::settings;
 use crate::store::revocations;
 
@@ -152,6 +157,7 @@ impl State {
     pub(crate) fn save(mut self, cx: &mut Context<'_>) -> Result<()> {
         (self.generation, self.rotated_at) = (self.generation + 1, now(cx));
         cx.store(ROW, &self)?;
+        published::after_rotation(cx)?;
         let expiry = seconds(&self.config.expiry, "expiry")?;
         let grace = seconds(&self.config.auto_rebuild_grace_period, "auto_rebuild_grace_period")?;
         let delay = if grace < expiry { expiry - grace } else { expiry.div_ceil(2) };
@@ -188,76 +194,4 @@ pub(crate) fn excess_after(cx: &mut Context<'_>, serial: &Serial) -> Result<Opti
     } else {
         Ok(None)
     }
-}
-
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Kind {
-    Full,
-    Delta,
-}
-
-#[derive(Clone)]
-pub(crate) struct SignedCrl {
-    pub(crate) der: Bytes,
-    pub(crate) this_update: u64,
-    number: u64,
-}
-
-/// The CRLs that this node last signed in one generation.
-#[derive(Default)]
-struct Cache(Mutex<BTreeMap<(Authority, Kind), SignedCrl>>);
-
-/// An authority's CRL, or `None` if no issuer may sign it.
-pub(crate) fn current(
-    cx: &mut Context<'_>,
-    authority: Authority,
-    kind: Kind,
-) -> Result<Option<SignedCrl>> {
-    let Some(issuer) = Catalog::load(cx)?.signer_for(authority, CRL_SIGNING) else {
-        return Ok(None);
-    };
-    let State { config, generation, rotated_at } = State::load(cx)?;
-    let shards = if config.disable { Vec::new() } else { revocations::all(cx)? };
-    let listed = shards.iter().flat_map(|shard| &shard.entries).filter(|entry| {
-        entry.authority == authority
-            && match kind {
-                Kind::Full => entry.generation < generation || !config.auto_rebuild,
-                Kind::Delta => entry.generation == generation,
-            }
-    });
-    let recent = listed.clone().filter(|entry| entry.generation == generation);
-    let base = generation * NUMBERS_PER_GENERATION;
-    let number = base + 2 * recent.clone().count() as u64 + u64::from(kind == Kind::Delta);
-
-    let wall_ms = cx.wall_time_ms();
-    let revoked_at = |ms: u64| if is_future(ms, wall_ms) { rotated_at } else { ms / 1000 };
-    let this_update = recent.map(|entry| revoked_at(entry.revoked_ms)).fold(rotated_at, u64::max);
-
-    let cache = cx.cached(ROW, |_: State| Ok(Cache::default()))?.unwrap_or_default();
-    // Held while signing, so that concurrent requests do not each build a copy.
-    let mut signed = cache.0.lock().unwrap_or_else(PoisonError::into_inner);
-    let is_current =
-        |known: &&SignedCrl| (known.number, known.this_update) == (number, this_update);
-    if let Some(crl) = signed.get(&(authority, kind)).filter(is_current) {
-        return Ok(Some(crl.clone()));
-    }
-
-    let ca = Ca::of(cx, issuer)?;
-    let mut extensions = vec![ca.authority_key_id()?];
-    if kind == Kind::Full && config.enable_delta {
-        let mut urls = ca.issuer.urls.iter().flatten();
-        extensions.extend(urls.find(|url| url.extn_id == oid::FRESHEST_CRL).cloned());
-    }
-    let next_update = (this_update + seconds(&config.expiry, "expiry")?).min(TIME_MAX);
-    let base_number = (kind == Kind::Delta).then_some(base);
-    let entries = listed.map(|entry| CrlEntry {
-        serial: Serial::new(&entry.serial),
-        revoked_at: revoked_at(entry.revoked_ms),
-        extensions: Vec::new(),
-    });
-    let template = CrlTemplate { number, base_number, this_update, next_update, extensions };
-    let der = Bytes::from(template.sign(entries, &ca.revocation_signer()).internal()?);
-    let crl = SignedCrl { der, this_update, number };
-    signed.insert((authority, kind), crl.clone());
-    Ok(Some(crl))
 }

@@ -3,20 +3,14 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use conclave_cloud::azure::{Environment, Identity, Source};
-use conclave_cloud::{Cloud, Error, escape, text};
+use conclave_cloud::{Error, escape, text};
 use conclave_seal::{Ciphertext, KeyService};
-use http::Method;
 use serde_json::{Value, json};
 
+use super::Client;
 use crate::{Decrypted, Encrypted, Settings, binary, boxed, plaintext};
 
-pub(crate) struct KeyVault {
-    cloud: Cloud,
-    identity: Identity,
-    /// The audience of access tokens.
-    resource: String,
-    key_url: String,
-}
+pub(crate) struct KeyVault(Client);
 
 impl KeyVault {
     pub(crate) fn new(settings: &Settings<'_>) -> Result<Self, String> {
@@ -41,19 +35,17 @@ impl KeyVault {
             settings.optional("client_secret", &[]).map_or(Source::Ambient, Source::Secret);
         let (tenant, client) =
             (get("tenant_id", "AZURE_TENANT_ID"), get("client_id", "AZURE_CLIENT_ID"));
-        Ok(Self {
+        Ok(Self(Client {
             cloud: settings.cloud.clone(),
             identity: Identity::new(&environment.authority, &tenant, &client, source),
             resource: format!("https://{domain}"),
             key_url: format!("{base}/keys/{}", escape(&key)),
-        })
+        }))
     }
 
     async fn call(&self, operation: &str, value: &[u8]) -> Result<Value, Error> {
-        let token = self.identity.token(&self.cloud, &self.resource).await?;
-        let url = format!("{}/{operation}?api-version=7.4", self.key_url);
         let body = json!({"alg": "RSA-OAEP-256", "value": URL_SAFE_NO_PAD.encode(value)});
-        self.cloud.json(Method::POST, &url, &token.value, Some(&body)).await
+        self.0.call(&format!("/{operation}"), Some(&body)).await
     }
 }
 

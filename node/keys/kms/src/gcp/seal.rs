@@ -3,16 +3,15 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use conclave_cloud::gcp::{Identity, Source};
-use conclave_cloud::{Cloud, Error, escape, text};
+use conclave_cloud::{Error, escape, text};
 use conclave_seal::{Ciphertext, KeyService};
-use http::Method;
 use serde_json::{Value, json};
 
+use super::Client;
 use crate::{Decrypted, Encrypted, Settings, binary, boxed, plaintext};
 
 pub(crate) struct CloudKms {
-    cloud: Cloud,
-    identity: Identity,
+    client: Client,
     key_url: String,
 }
 
@@ -33,13 +32,12 @@ impl CloudKms {
             segment("key_ring", "GCPCKMS_WRAPPER_KEY_RING")?,
             segment("crypto_key", "GCPCKMS_WRAPPER_CRYPTO_KEY")?,
         );
-        Ok(Self { cloud: settings.cloud.clone(), identity: Identity::new(source), key_url })
+        let client = Client { cloud: settings.cloud.clone(), identity: Identity::new(source) };
+        Ok(Self { client, key_url })
     }
 
     async fn call(&self, method: &str, body: Value) -> Result<Value, Error> {
-        let token = self.identity.token(&self.cloud).await?;
-        let url = format!("{}:{method}", self.key_url);
-        self.cloud.json(Method::POST, &url, &token.value, Some(&body)).await
+        self.client.call(&format!("{}:{method}", self.key_url), Some(&body)).await
     }
 }
 

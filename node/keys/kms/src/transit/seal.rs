@@ -5,25 +5,19 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use conclave_base::{Network, TlsOptions, redact};
+use conclave_base::{Network, TlsOptions};
 use conclave_cloud::{Error, escape, text};
 use conclave_seal::{Ciphertext, KeyService};
 use futures::future::BoxFuture;
 use serde_json::{Value, json};
 use zeroize::Zeroizing;
 
+use super::Client;
 use crate::{Decrypted, Encrypted, Settings, boxed, plaintext};
 
 pub(crate) struct Transit {
-    network: Arc<dyn Network>,
-    address: String,
-    /// Empty behind a proxy that adds the token.
-    token: Zeroizing<String>,
-    namespace: String,
-    mount: String,
-    key: String,
+    client: Client,
     key_id_prefix: String,
-    renews: bool,
     tls: TlsOptions,
     /// The files of [`TLS_FILES`]. They are read for each request, so that they can be renewed.
     tls_files: [Option<String>; 3],
@@ -39,15 +33,18 @@ impl Transit {
         let mount = settings.required("mount_path", &["TRANSIT_WRAPPER_MOUNT_PATH"])?;
         let skip_verify =
             client("tls_skip_verify", "SKIP_VERIFY").unwrap_or_default().to_lowercase();
-        let transit = Self {
+        let remote = Client {
             network,
             address: address.ok_or("`address` is missing")?,
             token: client("token", "TOKEN").unwrap_or_default().trim().to_owned().into(),
             namespace: client("namespace", "NAMESPACE").unwrap_or_default(),
             mount: mount.trim_matches('/').split('/').map(escape).collect::<Vec<_>>().join("/"),
             key: escape(&settings.required("key_name", &["TRANSIT_WRAPPER_KEY_NAME"])?),
-            key_id_prefix: settings.config.get("key_id_prefix").to_owned(),
             renews: settings.config.get("disable_renewal") != "true",
+        };
+        let transit = Self {
+            client: remote,
+            key_id_prefix: settings.config.get("key_id_prefix").to_owned(),
             tls: TlsOptions {
                 server_name: client("tls_server_name", "TLS_SERVER_NAME").unwrap_or_default(),
                 skip_verify: matches!(skip_verify.as_str(), "true" | "t" | "1"),
@@ -75,39 +72,7 @@ impl Transit {
     }
 
     async fn call(&self, operation: &str, body: Value) -> Result<Value, Error> {
-        let response = self.post(&format!("{}/{operation}/{}", self.mount, self.key), body).await?;
-        Ok(response["data"].clone())
-    }
-
-    async fn post(&self, path: &str, body: Value) -> Result<Value, Error> {
-        let mut request = http::Request::post(format!("{}/v1/{path}", self.address));
-        for (name, value) in [
-            ("content-type", "application/json"),
-            ("x-vault-request", "true"),
-            ("x-vault-token", &self.token),
-            ("x-vault-namespace", &self.namespace),
-        ] {
-            if !value.is_empty() {
-                request = request.header(name, value);
-            }
-        }
-        let (request, tls) = (request.body(body.to_string().into())?, self.read_tls()?);
-        let response =
-            self.network.http(request, &tls).await.map_err(|error| Error::other(error.message))?;
-        let key = body["plaintext"].as_str().unwrap_or_default();
-        let (status, body) = (
-            response.status(),
-            serde_json::from_slice::<Value>(response.body()).unwrap_or_default(),
-        );
-        if status.is_success() {
-            return Ok(body);
-        }
-        let decoded = Zeroizing::new(STANDARD.decode(key).unwrap_or_default());
-        let sent = [self.token.as_bytes(), key.as_bytes(), &decoded];
-        let detail = redact(body["errors"][0].as_str().unwrap_or_default(), sent);
-        let mut error = Error::other(format!("{path} returned {}: {detail}", status.as_u16()));
-        error.status = status.as_u16();
-        Err(error)
+        self.client.call(operation, Some(&body), &self.read_tls()?).await
     }
 }
 
@@ -117,7 +82,7 @@ impl KeyService for Transit {
             let data = self.call("encrypt", json!({"plaintext": STANDARD.encode(key)})).await?;
             let ciphertext = text(&data, "ciphertext")?;
             let version = ciphertext.split(':').nth(1).unwrap_or_default();
-            let key_id = format!("{}{}:{version}", self.key_id_prefix, self.key);
+            let key_id = format!("{}{}:{version}", self.key_id_prefix, self.client.key);
             Ok(Ciphertext { key_id, bytes: ciphertext.into() })
         })
     }
@@ -134,15 +99,10 @@ impl KeyService for Transit {
 
     fn renew(&self) -> BoxFuture<'_, Result<Option<Duration>, String>> {
         boxed(async move {
-            if !self.renews || self.token.is_empty() {
+            if !self.client.renews || self.client.token.is_empty() {
                 return Ok(None);
             }
-            let ttl = match self.post("auth/token/renew-self", json!({})).await {
-                // The token is not renewable.
-                Err(error) if error.status == 400 => return Ok(None),
-                response => response?["auth"]["lease_duration"].as_u64().filter(|ttl| *ttl > 0),
-            };
-            Ok(ttl.map(|ttl| RENEWAL_INTERVAL_MAX.min(Duration::from_secs(ttl) / 3)))
+            self.client.renew(&self.read_tls()?).await
         })
     }
 }
@@ -153,4 +113,3 @@ const TLS_FILES: [(&str, &str); 3] = [
     ("tls_client_cert", "CLIENT_CERT"),
     ("tls_client_key", "CLIENT_KEY"),
 ];
-const RENEWAL_INTERVAL_MAX: Duration = Duration::from_secs(24 * 3600);

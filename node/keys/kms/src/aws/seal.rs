@@ -4,23 +4,20 @@ use std::sync::OnceLock;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use conclave_cloud::aws::{self, Credentials, Identity, Service, Source};
-use conclave_cloud::{Assertion, Cloud, Error, text};
+use conclave_cloud::aws::{self, Credentials, Identity, Source};
+use conclave_cloud::{Assertion, Error, text};
 use conclave_seal::{Ciphertext, KeyService};
 use serde_json::{Value, json};
 
+use super::{Client, DEFAULT_REGION};
 use crate::{Decrypted, Encrypted, Settings, binary, boxed, plaintext};
 
 pub(crate) struct AwsKms {
-    cloud: Cloud,
+    client: Client,
     /// Empty if neither the settings nor the environment name one.
     region: String,
     /// The region of the profile or instance, once a call has succeeded.
     discovered_region: OnceLock<String>,
-    endpoint: String,
-    identity: Identity,
-    /// The ARN and session name of a role to assume with `identity`.
-    role: Option<(String, String)>,
     key_id: String,
 }
 
@@ -52,47 +49,31 @@ impl AwsKms {
         } else {
             Source::Ambient
         };
-        Ok(Self {
-            cloud: settings.cloud.clone(),
-            identity: Identity::new(source).in_region(&region),
-            region,
-            discovered_region: OnceLock::new(),
-            endpoint,
-            role,
-            key_id,
-        })
+        let (cloud, identity) = (settings.cloud.clone(), Identity::new(source).in_region(&region));
+        let client = Client { cloud, endpoint, identity, role, session: None };
+        Ok(Self { client, region, discovered_region: OnceLock::new(), key_id })
     }
 
     /// Without a configured region, the key is in the machine's region or else in us-east-1.
     async fn call(&self, target: &str, body: Value) -> Result<Value, Error> {
         // First, so that an unreachable metadata service times out only once.
-        self.identity.credentials(&self.cloud).await?;
+        self.client.identity.credentials(&self.client.cloud).await?;
         if !self.region.is_empty() {
-            return self.call_in(&self.region, target, &body).await;
+            return self.client.call(&self.region, target, &body).await;
         }
         let region = match self.discovered_region.get() {
             Some(region) => region.clone(),
-            None => {
-                aws::discover_region(&self.cloud).await.unwrap_or_else(|| DEFAULT_REGION.into())
-            }
+            None => aws::discover_region(&self.client.cloud)
+                .await
+                .unwrap_or_else(|| DEFAULT_REGION.into()),
         };
-        let response = match self.call_in(&region, target, &body).await {
+        let response = match self.client.call(&region, target, &body).await {
             Err(error) if region != DEFAULT_REGION && KEY_IS_ELSEWHERE.contains(&&*error.code) => {
-                self.call_in(DEFAULT_REGION, target, &body).await.or(Err(error))
+                self.client.call(DEFAULT_REGION, target, &body).await.or(Err(error))
             }
             outcome => outcome,
         };
         response.inspect(|_| _ = self.discovered_region.set(region))
-    }
-
-    async fn call_in(&self, region: &str, target: &str, body: &Value) -> Result<Value, Error> {
-        let mut credentials = self.identity.credentials(&self.cloud).await?;
-        if let Some((arn, session)) = &self.role {
-            let sts = Service::new(&self.cloud, "sts", region, "");
-            credentials = aws::assume_role(&sts, &credentials, arn, session, "").await?;
-        }
-        let kms = Service::new(&self.cloud, "kms", region, &self.endpoint);
-        kms.json(&credentials, target, body).await
     }
 }
 
@@ -118,7 +99,6 @@ impl KeyService for AwsKms {
     }
 }
 
-const DEFAULT_REGION: &str = "us-east-1";
 /// The errors of a region that does not have the key. The last is that of a VPC endpoint which
 /// belongs to another region.
 const KEY_IS_ELSEWHERE: [&str; 4] = [

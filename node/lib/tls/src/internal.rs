@@ -1,6 +1,7 @@
 //! Items for the other crates of this workspace. They are outside the compatibility promise.
 
 pub use crate::auto::Overlap;
+pub use crate::listener::ListenerTls;
 use crate::{ApiCa, AutoCertificate, TlsError};
 
 /// Sets what the next [`AutoCertificate::refresh`] serves and saves besides the cluster's CA.

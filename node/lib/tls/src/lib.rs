@@ -15,6 +15,7 @@ mod identity;
 mod info;
 #[doc(hidden)]
 pub mod internal;
+mod listener;
 mod peer;
 mod pin;
 mod public;

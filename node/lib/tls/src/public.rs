@@ -4,6 +4,7 @@ use std::fmt;
 use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 
+use rustls::crypto::CryptoProvider;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::server::danger::ClientCertVerifier;
@@ -123,12 +124,7 @@ impl PublicTls {
         self: &Arc<Self>,
         options: &TlsServerOptions,
     ) -> Result<Arc<ServerConfig>, TlsError> {
-        use rustls::version::{TLS12, TLS13};
         let (min, policy) = (options.version_min, &options.policy);
-        let allowed = min..=policy.version_max.unwrap_or(TlsVersion::Tls13);
-        let versions = [(TlsVersion::Tls13, &TLS13), (TlsVersion::Tls12, &TLS12)].into_iter();
-        let versions: Vec<_> =
-            versions.filter_map(|(name, one)| allowed.contains(&name).then_some(one)).collect();
         let mut provider = Arc::unwrap_or_clone(provider());
         provider.cipher_suites.retain(|suite| {
             // Go also names the ChaCha20 suites without their hash.
@@ -146,6 +142,21 @@ impl PublicTls {
         {
             tracing::warn!("`tls_cipher_suites` names no supported TLS 1.2 suite; TLS 1.2 is off");
         }
+        self.config_with(provider, options)
+    }
+
+    /// A server configuration with the cipher suites and groups of `provider`.
+    pub(crate) fn config_with(
+        self: &Arc<Self>,
+        provider: CryptoProvider,
+        options: &TlsServerOptions,
+    ) -> Result<Arc<ServerConfig>, TlsError> {
+        use rustls::version::{TLS12, TLS13};
+        let (min, policy) = (options.version_min, &options.policy);
+        let allowed = min..=policy.version_max.unwrap_or(TlsVersion::Tls13);
+        let versions = [(TlsVersion::Tls13, &TLS13), (TlsVersion::Tls12, &TLS12)].into_iter();
+        let versions: Vec<_> =
+            versions.filter_map(|(name, one)| allowed.contains(&name).then_some(one)).collect();
         let verifier = match &policy.client_ca_file {
             Some(ca_file) => client_verifier(ca_file)?,
             None if policy.disable_client_certs => WebPkiClientVerifier::no_client_auth(),
@@ -157,6 +168,8 @@ impl PublicTls {
             .with_client_cert_verifier(verifier)
             .with_cert_resolver(Arc::clone(self) as _);
         config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
+        // Most clients never resume a session, and one that does gets a new ticket each time.
+        config.send_tls13_tickets = 1;
         Ok(Arc::new(config))
     }
 

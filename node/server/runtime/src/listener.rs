@@ -18,12 +18,15 @@ use anyhow::Context;
 use conclave_gateway::{Ending, Gateway, GatewayConfig};
 use conclave_mount::Networks;
 use conclave_ports::Ports;
+use conclave_tls::internal::ListenerTls;
 use hyper_util::rt::TokioIo;
 use rustix::process::{Resource, getrlimit};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpListener;
 use tokio::sync::{Semaphore, watch};
-use tokio_rustls::TlsAcceptor;
+use tokio_rustls::LazyConfigAcceptor;
+use tokio_rustls::rustls::server::Acceptor;
+use tokio_rustls::server::TlsStream;
 
 pub(crate) use bound::Bound;
 
@@ -60,7 +63,7 @@ pub struct PublicListener {
     node: Arc<Node>,
     gateway: Gateway,
     /// `None` without TLS.
-    acceptor: Option<TlsAcceptor>,
+    tls: Option<ListenerTls>,
     proxy_protocol: Option<ProxyProtocol>,
     /// The configured HTTP proxies. Each carries many clients, so flood control never delays them.
     proxies: Networks,
@@ -115,13 +118,13 @@ impl PublicListener {
         let mut options = TlsServerOptions::default();
         options.version_min = listener.tls_version_min;
         options.policy = listener.tls_policy.clone();
-        let tls = tls.map(|tls| tls.listener_config(&options)).transpose()?;
+        let tls = tls.map(|tls| ListenerTls::new(tls, &options)).transpose()?;
         // Connections may use half of the file descriptors. The rest are for storage and peers.
         let files = getrlimit(Resource::Nofile).current.and_then(|max| usize::try_from(max).ok());
         Ok(Self {
             node,
             gateway,
-            acceptor: tls.map(TlsAcceptor::from),
+            tls,
             proxy_protocol: listener.proxy_protocol.clone(),
             proxies: listener.proxies.clone().map(|proxies| proxies.networks).unwrap_or_default(),
             connections: Connections::new(CONNECTIONS_MAX.min(files.unwrap_or(usize::MAX) / 2)),
@@ -273,7 +276,7 @@ impl PublicListener {
         activity: &Arc<Activity>,
         stop: watch::Receiver<bool>,
     ) -> Ending {
-        if self.acceptor.is_some() && first[0].is_ascii_uppercase() {
+        if self.tls.is_some() && first[0].is_ascii_uppercase() {
             tracing::debug!(%client, "a client sent plain HTTP to a TLS listener");
             let _ = self.ports.within(HANDSHAKE_MAX, socket.write_all(PLAIN_HTTP_RESPONSE)).await;
             let _ = socket.shutdown().await;
@@ -282,10 +285,9 @@ impl PublicListener {
             return Ending::Wasted;
         }
         let (stream, mut reclaimed) = Reclaimable::new(socket, first, activity.clone());
-        let ending = match &self.acceptor {
+        let ending = match &self.tls {
             None => self.gateway.serve_socket(TokioIo::new(stream), client, Vec::new(), stop).await,
-            Some(acceptor) => match self.ports.within(HANDSHAKE_MAX, acceptor.accept(stream)).await
-            {
+            Some(tls) => match self.ports.within(HANDSHAKE_MAX, handshake(tls, stream)).await {
                 Ok(Ok(tls)) => {
                     let chain = tls.get_ref().1.peer_certificates().unwrap_or_default();
                     let chain = chain.iter().map(|der| der.to_vec()).collect();
@@ -306,6 +308,16 @@ impl PublicListener {
         }
         ending
     }
+}
+
+/// Reads the ClientHello, and completes the handshake with the configuration that suits it.
+async fn handshake<Io: AsyncRead + AsyncWrite + Unpin>(
+    tls: &ListenerTls,
+    stream: Io,
+) -> io::Result<TlsStream<Io>> {
+    let start = LazyConfigAcceptor::new(Acceptor::default(), stream).await?;
+    let config = tls.config_for(&start.client_hello());
+    start.into_stream(config).await
 }
 
 /// The same text as Go's HTTP server, which users recognize and search for.

@@ -31,7 +31,7 @@ pub(crate) fn routes() -> impl IntoIterator<Item = Endpoint> {
         get("key/:key_ref", "Read a key's name and type.", read).does(SHOWS),
         post("key/:key_ref", "Rename a key.", rename).does(CHANGES),
         delete("key/:key_ref", "Delete a key that no issuer uses.", remove)
-            .does(DELETES.removing_key("this deletes a private key")),
+            .does(DELETES.removing_key("this deletes a key of the mount")),
     ]
 }
 

@@ -6,6 +6,7 @@ mod budgets;
 mod format;
 mod import;
 mod issuers;
+mod managed_keys;
 mod names;
 mod revocation;
 mod roles;

@@ -9,7 +9,8 @@
 //! - A child serves one namespace, and knows only the messages of its own clients.
 //! - Nothing that a child sends or fails to send can stop the node or grow its memory.
 //! - Every child's memory counts against the node's budget, which may evict it.
-//! - A child ends with its last client, after five idle minutes, and with the node.
+//! - A child ends with its last client, with the node, and unless it is dedicated to its clients,
+//!   after five idle minutes.
 //!
 //! A [`Sandbox`] runs another program instead, without access to the node's files or memory.
 //!

@@ -112,7 +112,10 @@ impl Supervisor {
                 return exit;
             }
             let mut table = lock(&self.table);
-            if child.is_unused(ports.clock.monotonic()) {
+            // No time passes for a dedicated child, so it ends only with its last client.
+            let is_dedicated = matches!(slot.1, Lane::Dedicated(_));
+            if child.is_unused(if is_dedicated { Duration::ZERO } else { ports.clock.monotonic() })
+            {
                 table.remove(slot, child);
                 break;
             }

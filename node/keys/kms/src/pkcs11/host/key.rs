@@ -1,6 +1,7 @@
 //! The operations with one key, and the recovery from their errors.
 
 use std::sync::Mutex;
+use std::time::Duration;
 
 use conclave_ports::Ports;
 use conclave_signer::internal::Fault;
@@ -27,13 +28,13 @@ pub(super) struct Key {
     last_search: Mutex<Search>,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy)]
 enum Search {
     None,
     /// The number of the login, and the private or secret key.
     Found(u64, ObjectHandle),
-    /// It was missing even after a new login.
-    Missing,
+    /// At this time, it was missing even after a new login.
+    Missing(Duration),
 }
 
 /// Why an attempt has no output.
@@ -64,7 +65,7 @@ impl Key {
         let (mut result, number, is_fresh) = attempt()?;
         let is_doubtful = match &result {
             // The node may generate a key that a search does not find, so that must be certain.
-            Err(Failure::Missing) => is_search || *lock(&self.last_search) != Search::Missing,
+            Err(Failure::Missing) => is_search || !self.was_just_missing(),
             Err(Failure::Library(_)) => true,
             _ => false,
         };
@@ -76,12 +77,20 @@ impl Key {
             Ok(output) => Ok(Some(output)),
             Err(Failure::Rejected) => Ok(None),
             Err(Failure::Missing) => {
-                *lock(&self.last_search) = Search::Missing;
+                if is_doubtful {
+                    *lock(&self.last_search) = Search::Missing(self.ports.clock.monotonic());
+                }
                 if is_search { Ok(None) } else { Err(Fault::Unavailable(NO_KEY.into())) }
             }
             Err(Failure::Refused(fault)) => Err(fault),
             Err(Failure::Library(error)) => Err(unavailable(error)),
         }
+    }
+
+    /// Requests for a deleted key must not keep interrupting the token's other keys with logins.
+    fn was_just_missing(&self) -> bool {
+        let now = self.ports.clock.monotonic();
+        matches!(*lock(&self.last_search), Search::Missing(time) if now < time + MISSING_TIME)
     }
 
     fn attempt(&self, login: &Login, request: &Request) -> Result<Vec<u8>, Failure> {
@@ -253,5 +262,6 @@ fn pss(digest_bytes: usize) -> Mechanism<'static> {
     Mechanism::RsaPkcsPss(PkcsPssParams { hash_alg, mgf, s_len: salt_bytes.into() })
 }
 
+const MISSING_TIME: Duration = Duration::from_secs(5);
 const TAG_BYTES: usize = 16;
 const NO_KEY: &str = "the token does not have the key";

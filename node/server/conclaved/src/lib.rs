@@ -4,8 +4,10 @@ mod deprecated;
 mod engines;
 mod external_plugins;
 pub mod import_vault;
+mod key_devices;
 
 pub use conclave_database::enable_driver_processes;
+pub use conclave_kms::internal::enable_pkcs11_processes;
 pub use conclave_runtime::*;
 pub use engines::engines;
 
@@ -24,6 +26,7 @@ pub fn plugins() -> Plugins {
     }
     plugins.database_drivers = conclave_database::BUILT_IN_PLUGINS.to_vec();
     plugins.key_services = Some(conclave_kms::key_service);
+    plugins.key_devices = Some(key_devices::create);
     plugins
 }
 

@@ -117,6 +117,7 @@ fn main() -> ExitCode {
         .install_default()
         .expect("nothing installed a provider before main");
     conclave_server::enable_driver_processes();
+    conclave_server::enable_pkcs11_processes();
     conclave_plugin::enable();
     // Every file that this process creates is private to its owner, including the storage engine's.
     rustix::process::umask(rustix::fs::Mode::RWXG | rustix::fs::Mode::RWXO);

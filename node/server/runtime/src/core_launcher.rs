@@ -69,6 +69,7 @@ impl CoreLauncher {
             workers: self.engines.workers(),
         };
         let core = Core::new(parts, self.base.config.settings.clone().into())?;
+        self.engines.connect_key_devices(&core, &self.base.config);
         core.history().start();
         self.engines.serve_plugins(&core);
         self.replica.reissue_certificate_if_ca_changed(running, &core);

@@ -9,7 +9,7 @@ use conclave_mount::{Engine, Workers};
 use conclave_network::Outbound;
 use conclave_ports::Ports;
 
-use crate::plugins::{Disabled, ExternalPlugins, Plugins, StorageEngineFactory};
+use crate::plugins::{Disabled, ExternalPlugins, KeyDeviceFactory, Plugins, StorageEngineFactory};
 use crate::workers::WorkerThreads;
 
 /// Outlives sealing, and supplies each new core with its engines.
@@ -18,6 +18,7 @@ pub(crate) struct Engines {
     other_engines: Vec<Arc<dyn Engine>>,
     external: Option<(Result<&'static dyn ExternalPlugins, Disabled>, PluginConfig)>,
     database_drivers: Vec<&'static str>,
+    key_devices: Option<KeyDeviceFactory>,
     workers: WorkerThreads,
     key_workers: WorkerThreads,
     network: Arc<Outbound>,
@@ -38,6 +39,7 @@ impl Engines {
             other_engines: plugins.engines.clone(),
             external,
             database_drivers: plugins.database_drivers.clone(),
+            key_devices: plugins.key_devices,
             workers: WorkerThreads::start_on_all_cores().context("starting the worker threads")?,
             key_workers: WorkerThreads::start().context("starting the key generation threads")?,
             network,
@@ -61,6 +63,12 @@ impl Engines {
     pub(crate) fn serve_plugins(&self, core: &Core) {
         if let Some((Ok(external), _)) = &self.external {
             external.serve(core);
+        }
+    }
+
+    pub(crate) fn connect_key_devices(&self, core: &Core, config: &NodeConfig) {
+        if let Some(create) = self.key_devices {
+            conclave_core::internal::set_key_devices(core, create(config));
         }
     }
 

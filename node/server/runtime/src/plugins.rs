@@ -3,9 +3,10 @@
 use std::sync::Arc;
 
 use conclave_backup::BackupStore;
-use conclave_config::{Bucket, KeyServiceFactory, PluginConfig, S3Location};
+use conclave_config::{Bucket, KeyServiceFactory, NodeConfig, PluginConfig, S3Location};
 use conclave_core::{Core, Error};
 use conclave_mount::catalog::{Launcher, PluginType, Program};
+use conclave_mount::internal::managed_keys::Devices;
 use conclave_mount::{Engine, Network, Workers};
 use conclave_ports::Ports;
 use futures::future::BoxFuture;
@@ -33,6 +34,9 @@ pub struct Plugins {
     pub database_drivers: Vec<&'static str>,
     /// Tries to run a child process. The node calls it at start-up, and reports a failure.
     pub process_test: Option<ProcessTest>,
+    /// Creates, at each unseal, the devices of managed keys. Without it, none can be used.
+    #[doc(hidden)]
+    pub key_devices: Option<KeyDeviceFactory>,
 }
 
 impl Plugins {
@@ -90,6 +94,9 @@ pub trait ExternalPlugins: Sync {
 
 /// Creates engines, given the worker threads on which they hash passwords.
 pub type StorageEngineFactory = fn(Arc<dyn Workers>) -> Vec<Arc<dyn Engine>>;
+
+/// Creates the devices of managed keys, with the libraries of a node's configuration.
+pub(crate) type KeyDeviceFactory = fn(&NodeConfig) -> Arc<dyn Devices>;
 
 /// Blocks briefly, and returns the reason for a failure.
 pub(crate) type ProcessTest = fn() -> Result<(), String>;

@@ -31,6 +31,7 @@ mod login_limits;
 mod meanings;
 mod no_space;
 mod oidc;
+mod pkcs11;
 mod plain_http;
 mod recoveries;
 mod reloads;

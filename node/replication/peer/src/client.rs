@@ -449,6 +449,11 @@ impl PeerTransport for TonicTransport {
         )
     }
 
+    fn refuses_connections(&self, target: &Target, from: u64) -> BoxFuture<'static, bool> {
+        let response = self.call_status(target, v1::StatusRequest { from, ..Default::default() });
+        response.map(|result| result.is_err_and(|failure| failure.is_connection_refused())).boxed()
+    }
+
     fn delivery_count(&self, node_id: u64) -> u64 {
         let peers = self.peers.lock().unwrap_or_else(PoisonError::into_inner);
         peers.get(&node_id).map_or(0, |channels| channels.link.receipts.count())

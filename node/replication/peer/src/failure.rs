@@ -1,6 +1,7 @@
 //! Classifies failed calls by whether the peer may have executed them.
 
 use std::error::Error as _;
+use std::io;
 
 use conclave_raft::PeerError;
 use tonic::{Code, ConnectError, Status};
@@ -53,6 +54,15 @@ pub(crate) enum Failure {
 }
 
 impl Failure {
+    /// Whether TCP setup failed because nothing listens on the peer's port.
+    pub(crate) fn is_connection_refused(&self) -> bool {
+        let Self::Status(status) = self else { return false };
+        let causes = std::iter::successors(status.source(), |&error| error.source());
+        causes
+            .filter_map(|error| error.downcast_ref::<io::Error>())
+            .any(|error| error.kind() == io::ErrorKind::ConnectionRefused)
+    }
+
     pub(crate) fn into_peer_error(self, node_id: u64) -> PeerError {
         match self {
             Self::Status(status) if is_refusal(&status) => {

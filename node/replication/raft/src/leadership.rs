@@ -2,7 +2,8 @@
 //!
 //! A read on the leader is stale only if a later leader committed an entry before the read arrived.
 //! That leader needs the votes of a quorum, and any two quorums intersect. It is therefore enough
-//! that a quorum reports, after the read arrived, that it has not voted in a later term.
+//! that a quorum reports, after the read arrived, that it has not voted in a later term. No
+//! clock or lease is involved, so `failover` may elect a new leader at any time.
 //!
 //! A vote counts only once it is on disk. Each node keeps the term of its latest such vote in
 //! memory, and reports it without involving openraft. A follower includes its own term in its
@@ -146,7 +147,7 @@ impl<R: AsyncRuntime> Leadership<R> {
 }
 
 /// Whether the `counted` voters are a majority. Joint consensus needs a majority of both sets.
-fn is_quorum(members: &Membership, counted: impl Fn(u64) -> bool) -> bool {
+pub(crate) fn is_quorum(members: &Membership, counted: impl Fn(u64) -> bool) -> bool {
     let mut sets = members.get_joint_config().iter();
     sets.all(|voters| voters.iter().filter(|id| counted(**id)).count() * 2 > voters.len())
 }

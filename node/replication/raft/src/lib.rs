@@ -40,7 +40,7 @@
 //! | Cluster time | The leader timestamps each command, so all replicas agree on expiry. | `cluster_time` |
 //! | Clock hold | The entry with which the time jumps far ahead also stops all erasure by time. | `clock_steps` |
 //! | Election priority | A node that is sealed, or has a full or slow disk, leads only if no other does. | `election_priority` |
-//! | Fast failover | An election starts as soon as an unreachable leader's lease expires. | `failover` |
+//! | Fast failover | Voters that find a silent leader's port closed elect another at once. | `failover` |
 //! | Rollback detection | A node whose disk has lost votes or entries stops, rather than vote again. | `handshake` |
 //! | Divergence detection | Replicas compare state hashes, and one that differs from the majority stops. | `hash_exchange` |
 //! | Epochs | After a quorum loss, one survivor can become a new cluster that rejects the old one. | `epoch` |

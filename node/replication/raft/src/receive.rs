@@ -17,6 +17,7 @@ use crate::PeerError;
 use crate::convert::decode::Malformed;
 use crate::convert::{decode, encode};
 use crate::epoch::{RecoveryFilter, Rejection};
+use crate::failover::respond_to_poll;
 use crate::leadership::TermReport;
 use crate::node::Node;
 use crate::read_barrier::RoundError;
@@ -87,6 +88,9 @@ impl<R: AsyncRuntime> Node<R> {
             // A node becomes a voter only after it has caught up, so a voter without a log has lost
             // its data and its earlier votes.
             return Err(self.refused(&"it has no log, so it cannot be a voter"));
+        }
+        if wire.pre_vote && wire.leadership_transfer {
+            return Ok(respond_to_poll(self, &wire).await);
         }
         let reply = if wire.pre_vote {
             self.raft.pre_vote(request).await

@@ -57,6 +57,12 @@ pub trait PeerTransport: Send + Sync + 'static {
         request: v1::VoteRequest,
     ) -> BoxFuture<'static, Result<v1::VoteReply, PeerError>>;
 
+    /// Whether this node, `from`, has no working connection to the peer, and a new one is refused.
+    /// Any other failure, such as a timeout, does not suggest that the peer's process has exited.
+    fn refuses_connections(&self, _target: &Target, _from: u64) -> BoxFuture<'static, bool> {
+        std::future::ready(false).boxed()
+    }
+
     /// A counter that rises while the peer receives entries or a snapshot from this node, even in
     /// the middle of a message. A response is not overdue while it rises.
     fn delivery_count(&self, _node_id: u64) -> u64 {

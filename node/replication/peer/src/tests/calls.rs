@@ -325,6 +325,21 @@ async fn an_absent_peer_is_unreachable_at_once() {
     assert!(reason.to_lowercase().contains("refused"), "the cause is named: {reason}");
 }
 
+#[tokio::test]
+async fn only_a_closed_port_counts_as_refusing_connections() {
+    let server = serve(host()).await;
+    let (transport, target) = (server.member(2), server.target());
+    let mut wrong = server.target();
+    wrong.member.spki_pin = vec![9; 32].into();
+    assert!(!transport.refuses_connections(&wrong, 2).await, "the TLS handshake fails");
+    assert!(!transport.refuses_connections(&target, 2).await);
+    server.stop.send(()).expect("it runs");
+    server.ended.await.expect("it reports").expect("it ends well");
+    // The first request may still use the broken connection.
+    transport.refuses_connections(&target, 2).await;
+    assert!(transport.refuses_connections(&target, 2).await);
+}
+
 async fn forward(transport: &TonicTransport, target: &Target) -> Result<(), ForwardError> {
     let request = v1::ForwardRequest { from: 2, ..Default::default() };
     transport.forward(target, request, Duration::from_secs(5)).await.map(|_| ())

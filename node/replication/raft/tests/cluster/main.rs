@@ -4,6 +4,7 @@
 
 mod compaction;
 mod disks;
+mod failover;
 mod gauges;
 mod handshake;
 mod joins;
@@ -170,8 +171,8 @@ async fn fail_over(mut cluster: Cluster) {
     let successor = cluster.leader().await;
     let took = cluster.ports.clock.monotonic() - died;
     assert_ne!(successor, dead);
-    // Failover takes the old leader's lease plus one election without a split vote.
-    assert!(took < ELECTION_MAX + HEARTBEAT * 3, "failover took {took:?}");
+    // Failover takes one missed heartbeat plus one election without a split vote.
+    assert!(took < HEARTBEAT * 2, "failover took {took:?}");
     assert_eq!(cluster.read(successor, "a").await.as_deref(), Some("before"));
     cluster.write("b", "after").await;
 
@@ -517,6 +518,8 @@ fn a_seed_determines_the_execution() {
             cluster.form(3).await;
             write_many(&cluster, 0..20).await;
             let leader = cluster.leader().await;
+            // Without refused connections, failover lasts until the random election timers run.
+            cluster.router.isolate(leader, 1..=3);
             cluster.stop(leader).await;
             cluster.write("a", "1").await;
         })

@@ -28,6 +28,8 @@ struct Inner {
     handshakes: BTreeMap<u64, StartupHandshake>,
     /// The links that are down, as (sender, receiver).
     cut: BTreeSet<(u64, u64)>,
+    /// The connections that are refused although the callee runs, as (caller, callee).
+    closed: BTreeSet<(u64, u64)>,
     /// Status modifications, by (requester, responder).
     tampered: BTreeMap<(u64, u64), Tamper>,
     /// The nodes that refuse every append request.
@@ -82,6 +84,12 @@ impl Router {
 
     pub(crate) fn heal(&self) {
         self.lock().cut.clear();
+        self.lock().closed.clear();
+    }
+
+    /// Refuses one node's calls to another, as a proxy can. Calls in the other direction still work.
+    pub(crate) fn refuse_connections(&self, from: u64, to: u64) {
+        self.lock().closed.insert((from, to));
     }
 
     pub(crate) fn tamper(&self, requester: u64, responder: u64, tamper: Tamper) {
@@ -153,7 +161,7 @@ impl Router {
     /// Simulates a request's latency, and returns the receiving node if it is reachable.
     async fn reach(&self, from: u64, to: u64) -> Result<Raft, PeerError> {
         self.ports.clock.sleep(HOP).await;
-        if !self.open(from, to) {
+        if !self.open(from, to) || self.lock().closed.contains(&(from, to)) {
             return Err(unreachable(to));
         }
         self.lock().nodes.get(&to).cloned().ok_or_else(|| unreachable(to))
@@ -251,6 +259,17 @@ impl PeerTransport for Transport {
         self.call(target.node_id, move |raft: Raft| {
             async move { raft.on_vote(request).await }.boxed()
         })
+    }
+
+    fn refuses_connections(&self, target: &Target, from: u64) -> BoxFuture<'static, bool> {
+        let (router, link) = (self.router.clone(), (from, target.node_id));
+        async move {
+            router.ports.clock.sleep(HOP * 2).await;
+            let inner = router.lock();
+            let has_exited = !inner.handshakes.contains_key(&link.1);
+            inner.closed.contains(&link) || (has_exited && !inner.cut.contains(&link))
+        }
+        .boxed()
     }
 
     fn offer_snapshot(

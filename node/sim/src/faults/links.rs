@@ -1,4 +1,5 @@
-//! Injects network faults: partitions, latency, loss and duplication.
+//! Injects network faults: partitions, refused connections, latency, loss and duplication. A paused
+//! process counts as one, because its peers cannot tell it from a partition.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,7 +12,14 @@ use crate::world::{CLIENT, Link, PeerLinks, Prng};
 pub(crate) async fn break_links(cluster: Arc<Cluster>, seed: u64, deadline: Duration) {
     let mut rng = Prng::new(seed, 2);
     while random_pause(&cluster, &mut rng, (100_000, 1_200_000), deadline).await {
-        let (name, links) = random_fault(&cluster, &mut rng);
+        let (name, links) = match rng.below(100) {
+            0..10 => {
+                pause_process(&cluster, &mut rng, deadline).await;
+                continue;
+            }
+            10..30 => random_refusal(&cluster, &mut rng),
+            _ => random_fault(&cluster, &mut rng),
+        };
         cluster.world.event(format_args!("links: {name}"));
         cluster.network.set_links(links);
         random_pause(&cluster, &mut rng, (300_000, 2_500_000), deadline).await;
@@ -28,6 +36,38 @@ pub(super) fn isolate_leader(cluster: &Cluster) {
     let count = |_| cluster.world.count(|coverage| coverage.partitions += 1);
     let one = leader.number;
     cluster.network.set_links(cut(&ids, count, |from, to| from == one || to == one));
+}
+
+async fn pause_process(cluster: &Cluster, rng: &mut Prng, deadline: Duration) {
+    let node = victim(cluster, rng);
+    let Some(Ok(endpoint)) = node.node_id().map(|id| cluster.network.endpoint(id)) else { return };
+    cluster.world.event(format_args!("{} is paused", node.name()));
+    endpoint.process.pause();
+    random_pause(cluster, rng, (100_000, 2_500_000), deadline).await;
+    endpoint.process.resume();
+    cluster.world.event(format_args!("{} resumes", node.name()));
+}
+
+/// Makes the port of a live node, usually the leader, refuse some or all of its peers. Clients still
+/// reach it, so they would notice if it relied on its lease.
+fn random_refusal(cluster: &Cluster, rng: &mut Prng) -> (&'static str, PeerLinks) {
+    let one = cluster.leader().unwrap_or_else(|| victim(cluster, rng)).number;
+    let (name, callers, is_silent) = match rng.below(4) {
+        0 => ("the leader refuses connections", cluster.machines.to_vec(), false),
+        1 => (
+            "the leader refuses one node, and is silent to it",
+            vec![rng.pick(&cluster.members()).clone()],
+            true,
+        ),
+        _ => ("the leader refuses connections, and is silent", cluster.machines.to_vec(), true),
+    };
+    cluster.world.count(|coverage| coverage.partitions += 1);
+    let mut links = PeerLinks::new();
+    for caller in callers.iter().map(|machine| machine.number).filter(|caller| *caller != one) {
+        links.insert((caller, one), Link { refuses: true, ..Link::GOOD });
+        links.insert((one, caller), Link { cut: is_silent, ..Link::GOOD });
+    }
+    (name, links)
 }
 
 /// Picks a network fault. Returns its description and the affected links.

@@ -36,14 +36,21 @@ const STREAM_ITEMS_MAX: usize = 256;
 #[derive(Debug, Clone)]
 pub(crate) struct Link {
     pub(crate) cut: bool,
+    /// The sender's calls are refused, as by a proxy. Its responses to the receiver still arrive.
+    pub(crate) refuses: bool,
     pub(crate) loss_permille: u64,
     pub(crate) duplicate_permille: u64,
     pub(crate) delay_us: (u64, u64),
 }
 
 impl Link {
-    pub(crate) const GOOD: Self =
-        Self { cut: false, loss_permille: 0, duplicate_permille: 0, delay_us: (200, 2_000) };
+    pub(crate) const GOOD: Self = Self {
+        cut: false,
+        refuses: false,
+        loss_permille: 0,
+        duplicate_permille: 0,
+        delay_us: (200, 2_000),
+    };
 }
 
 /// Links by sender and receiver. A missing link is [`Link::GOOD`].
@@ -203,12 +210,20 @@ impl Network {
         to: u64,
         kind: MessageKind,
     ) -> Result<(Process, Arc<Running>), PeerError> {
+        if self.is_refused(from, to) {
+            return Err(unreachable(to, "the connection was refused"));
+        }
         let Endpoint { process, running, .. } = self.endpoint(to)?;
         let running = running.get().ok_or_else(|| rejection(to, "it is starting"))?.clone();
         if !is_authorized(&running, from, kind) {
             return Err(rejection(to, "it does not know the caller"));
         }
         Ok((process, running))
+    }
+
+    fn is_refused(&self, from: u64, to: u64) -> bool {
+        self.endpoint(to).is_err()
+            || self.route(from, to).is_ok_and(|it| self.link(it.0, it.1).refuses)
     }
 
     fn link(&self, from: u64, to: u64) -> Link {
@@ -454,6 +469,15 @@ impl PeerTransport for Transport {
     ) -> BoxFuture<'static, Result<v1::VoteReply, PeerError>> {
         let handle = move |raft: Raft| async move { raft.on_vote(request).await }.boxed();
         self.network.clone().call(self.route(target), (MessageKind::Raft, true), handle).boxed()
+    }
+
+    fn refuses_connections(&self, target: &Target, from: u64) -> BoxFuture<'static, bool> {
+        let (network, to) = (self.network.clone(), target.node_id);
+        async move {
+            let Ok(route) = network.route(from, to) else { return false };
+            network.transmit(route.0, route.1).await.is_ok() && network.is_refused(from, to)
+        }
+        .boxed()
     }
 
     fn offer_snapshot(

@@ -1,11 +1,11 @@
 //! A simulated process: a group of tasks that all stop at their current await point when it is
-//! killed.
+//! killed or paused.
 
 use std::cell::RefCell;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, Weak};
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use conclave_ports::Spawn;
@@ -44,6 +44,8 @@ struct Inner {
     exited: AtomicBool,
     /// Wakes the callers of [`Process::run`] when the process is killed.
     exit: Notify,
+    /// While the process is paused, the wakers of its tasks that are ready to run.
+    paused: Mutex<Option<Vec<Waker>>>,
     tasks: Mutex<Tasks>,
     world: Weak<World>,
 }
@@ -65,6 +67,7 @@ impl Process {
         let inner = Arc::new(Inner {
             exited: AtomicBool::new(false),
             exit: Notify::new(),
+            paused: Mutex::default(),
             tasks: Mutex::default(),
             world: Arc::downgrade(world),
         });
@@ -85,6 +88,16 @@ impl Process {
     pub(crate) fn kill(&self) {
         self.inner.exited.store(true, Ordering::Relaxed);
         self.inner.exit.notify_waiters();
+    }
+
+    /// Suspends all tasks, as `SIGSTOP` does. The clocks keep running.
+    pub(crate) fn pause(&self) {
+        lock(&self.inner.paused).get_or_insert_default();
+    }
+
+    pub(crate) fn resume(&self) {
+        let ready = lock(&self.inner.paused).take();
+        ready.into_iter().flatten().for_each(Waker::wake);
     }
 
     pub(crate) fn has_exited(&self) -> bool {
@@ -190,6 +203,10 @@ impl<F: Future> Future for ProcessFuture<F> {
 
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<F::Output> {
         if self.process.has_exited() {
+            return Poll::Pending;
+        }
+        if let Some(ready) = &mut *lock(&self.process.inner.paused) {
+            ready.push(context.waker().clone());
             return Poll::Pending;
         }
         let Some(mut future) = self.slot.take() else { return Poll::Pending };

@@ -2,6 +2,7 @@
 
 mod acme;
 mod cluster;
+mod devices;
 pub(crate) mod dns;
 mod lint;
 mod openssl;

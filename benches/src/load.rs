@@ -27,7 +27,7 @@ pub(crate) enum Mode {
 }
 
 /// The result of one load, and one row of a table.
-#[derive(Clone, Serialize)]
+#[derive(Clone, Default, Serialize)]
 pub(crate) struct Measurement {
     pub(crate) operation: String,
     pub(crate) clients: usize,

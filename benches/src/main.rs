@@ -10,6 +10,7 @@ mod big_state;
 mod doctor;
 mod engines;
 mod failover;
+mod hsm;
 mod import;
 mod instructions;
 mod kv;
@@ -105,6 +106,8 @@ enum Command {
     Memory(memory::Arguments),
     /// One tenant's read latency while another sends the costliest requests that it may.
     NoisyTenant(noisy_tenant::Arguments),
+    /// Issuing with a CA key on SoftHSM, beside SoftHSM alone.
+    Hsm(hsm::Arguments),
     /// Issuing P-256 certificates, unstored, stored and leased.
     Pki(pki::Arguments),
     /// Issuing, failover and memory with many stored and revoked certificates.
@@ -182,6 +185,7 @@ async fn main() -> anyhow::Result<()> {
         Some(Command::Logins(arguments)) => logins::run(arguments).await,
         Some(Command::Memory(arguments)) => memory::run(arguments).await,
         Some(Command::NoisyTenant(arguments)) => noisy_tenant::run(arguments).await,
+        Some(Command::Hsm(arguments)) => hsm::run(arguments).await,
         Some(Command::Pki(arguments)) => pki::run(arguments).await,
         Some(Command::PkiLarge(arguments)) => pki::run_large(arguments).await,
         Some(Command::Plot(arguments)) => plot::run(&arguments),

@@ -117,7 +117,7 @@ pub(crate) fn prepare(root: &Api) {
     }
 }
 
-async fn measure(
+pub(crate) async fn measure(
     (prefix, target): &(&str, Target),
     path: &'static str,
     clients: usize,

@@ -361,7 +361,7 @@ fn unsupported() -> Failure {
     )
 }
 
-const KINDS: [&str; 30] = [
+const KINDS: [&str; 31] = [
     "mount",
     "auth",
     "namespace",
@@ -377,6 +377,7 @@ const KINDS: [&str; 30] = [
     "user",
     "object",
     "password-policy",
+    "managed-key",
     "entity",
     "entity-alias",
     "group",

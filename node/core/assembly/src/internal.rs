@@ -9,7 +9,7 @@ pub use conclave_sys_api::internal::{Recoverability, RecoverabilityHost};
 pub use conclave_sys_api::internal::{is_rekey_update, keep_cluster_response, parse_fetch};
 
 pub use crate::ceremony_audit::end_ceremony_step;
-pub use crate::monitor::tend_problems;
+pub use crate::monitor::{managed_key_findings, tend_problems};
 pub use crate::restore::{
     BACKUP_STATUS_PREFIX, Merged, PROOFS_RECORD, Replacing, describe_contents, merge,
 };
@@ -17,7 +17,7 @@ pub use crate::rollback::without_key_names;
 
 pub use conclave_kernel::internal::audit_anchors::SavedAnchors;
 pub use conclave_problems::internal as problems;
-pub use conclave_sys_api::internal::managed_keys;
+pub use conclave_sys_api::internal::{key_notices, managed_keys};
 
 /// Gives a core the clients for the devices of managed keys.
 pub fn set_key_devices(

@@ -13,6 +13,7 @@ pub mod internal;
 mod dismissals;
 mod host;
 mod list;
+mod managed_keys;
 mod monitor;
 mod routes;
 

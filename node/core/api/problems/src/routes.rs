@@ -12,7 +12,7 @@ use conclave_routes::problems::{
 use futures::future::join;
 
 use crate::dismissals::{Dismissal, Dismissals};
-use crate::list;
+use crate::{list, managed_keys};
 
 /// The routes of the list. Dismissals work on a full disk, which is itself a problem.
 pub fn routes() -> Vec<Endpoint> {
@@ -138,7 +138,10 @@ async fn visible(cx: &mut Context<'_>) -> Result<Problems, Error> {
         }
         list::of_stored_state(kernel, id).await
     };
-    let (members, stored) = join(members, stored).await;
+    let (mut members, stored) = join(members, stored).await;
+    if !is_unconfirmed {
+        managed_keys::describe(cx, &mut members.problems).await?;
+    }
     restrict(cx, list::join(members, stored))
 }
 

@@ -9,6 +9,7 @@ use conclave_routes::backups::{
 };
 use zeroize::Zeroizing;
 
+use crate::key_notices::of_backup;
 use crate::recoverability::{Recoverability, recoverability};
 
 pub(crate) fn routes() -> Vec<Endpoint> {
@@ -26,7 +27,7 @@ async fn run(cx: &mut Context<'_>) -> Result<Data<Ran>, Error> {
     let (kernel, name) = (cx.kernel, cx.name().to_ascii_lowercase());
     let backup = node(kernel)?.run_schedule(&name);
     match kernel.ports.within(cx.call.request.time_limit / 2, backup).await {
-        Ok(ran) => Data::new(&ran?),
+        Ok(ran) => Ok(Data::new(&ran?)?.with_warnings(of_backup(kernel))),
         Err(_) => Ok(Data::new(&Ran::default())?.with_warnings([format!(
             "the backup has not finished; see sys/storage/raft/snapshot-auto/status/{name}"
         )])),
@@ -42,7 +43,8 @@ async fn prove_backup(
     let boot_id = body.boot_id.map(|id| {
         decode(&id.replace('-', "")).ok_or_else(|| Error::invalid("'boot_id' must be a UUID"))
     });
-    Data::new(&node(cx.kernel)?.prove_backup(sha256, boot_id.transpose()?).await?)
+    let proof = node(cx.kernel)?.prove_backup(sha256, boot_id.transpose()?).await?;
+    Ok(Data::new(&proof)?.with_warnings(of_backup(cx.kernel)))
 }
 
 async fn prove_key(cx: &mut Context<'_>, body: KeyProofRequest) -> Result<Data<KeyProof>, Error> {

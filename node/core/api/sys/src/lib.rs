@@ -19,6 +19,7 @@ pub mod import_record;
 pub mod internal;
 mod join_token;
 mod kept_response;
+mod key_notices;
 mod key_routes;
 mod key_shares;
 mod lease_quotas;

@@ -11,7 +11,7 @@ use serde::Deserialize;
 
 use crate::import_record::Origin;
 use crate::resume_checks::Checks;
-use crate::sync_warnings;
+use crate::{key_notices, sync_warnings};
 
 #[derive(Deserialize, JsonSchema)]
 struct ResumeBody {
@@ -86,6 +86,7 @@ async fn resume(cx: &mut Context<'_>, body: ResumeBody) -> Result<Response, Erro
         let unknown = |error: Error| vec![format!("the effects are unknown: {}", error.message)];
         let effects = Box::pin(effects(cx.kernel, cx.call.now_ms)).await;
         response.warnings.extend(effects.unwrap_or_else(unknown));
+        response.warnings.extend(key_notices::of_backup(cx.kernel));
     }
     if state.is_copy() || state.paused_since_ms().is_some_and(|ms| state.restored_ms() >= ms) {
         response.warnings.extend(sync_warnings::of_restore(cx.kernel)?);

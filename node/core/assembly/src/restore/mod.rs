@@ -25,6 +25,7 @@ use conclave_lost_writes::internal::{
     RowFilter, Scratch, Source, block_on, order_all, report_undone_rekey, summarize, take_over,
 };
 use conclave_routes::restore::{Merge, Options};
+use conclave_sys_api::internal::key_notices;
 
 pub use self::carry::{BACKUP_STATUS_PREFIX, PROOFS_RECORD};
 use crate::Core;
@@ -104,6 +105,7 @@ pub fn merge(core: &Core, copy: Arc<dyn Ledger>, restore: &Replacing<'_>) -> Res
     };
     let is_complete = take_over(&pipeline, &areas(), &source, choose)?;
     let mut warnings = carry::the_rest(replaced, restored)?;
+    warnings.extend(key_notices::of_backup(restored));
     if fork.revision < restore.backup.revision {
         warnings.push(OTHER_HISTORY.into());
     }

@@ -69,6 +69,8 @@ kinds! {
     AuditBlocked "audit_blocked" Critical "The node refuses or forwards the requests that it cannot audit.";
     AuditDeviceFailing "audit_device_failing" Warning "The device's log misses requests.";
     SealFailing "seal_failing" Critical "The node may stay sealed after its next restart.";
+    ManagedKeyUnreachable "managed_key_unreachable" Warning
+        "Requests that need the key to sign, encrypt or decrypt fail on the node.";
     ClockSkew "clock_skew" Warning "Other systems may reject the node's certificates, codes and tokens.";
     ClockHold "clock_hold" Critical "Nothing that has expired is erased or revoked.";
     ClusterPaused "cluster_paused" Warning "Revocations, rotations and scheduled backups wait.";
@@ -116,6 +118,8 @@ kinds! {
     IssuerExpiring "issuer_expiring" Warning
         "Clients will reject the certificates of this CA once it has expired.";
     IssuerExpired "issuer_expired" Critical "Clients reject the certificates of this CA.";
+    CrlExpiring "crl_expiring" Warning
+        "Without a valid CRL, clients that check revocation reject the certificates of this CA.";
     SyncFailing "sync_failing" Warning "The destination lacks secrets, or has old values.";
     SyncHeld "sync_held" Warning "The destination has other values than the cluster.";
     SyncOrphaned "sync_orphaned" Warning "The destination has secrets that nothing updates.";

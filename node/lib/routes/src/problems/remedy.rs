@@ -20,6 +20,8 @@ pub enum Remedy {
     Unseal { address: String },
     /// Repairs a node, or ends a state of the cluster.
     Node(NodeRemedy),
+    /// Restores a node's access to the managed key at this path.
+    ReachManagedKey { path: String },
     // The members' settings.
     /// Writes a setting, which is HCL, to the configuration that a node loads from these paths.
     Configure { node: String, paths: Vec<String>, setting: String },
@@ -65,6 +67,8 @@ pub enum Remedy {
     DismissCalls { ids: Vec<String> },
     /// Replaces the PKI issuer at this path.
     ReplaceIssuer { path: String },
+    /// Signs the CRLs of the PKI mount at this path again, once their managed key works.
+    RenewCrl { mount: String },
     /// Retries the failed items of a sync destination.
     RetrySync { destination: String },
     /// Overwrites the held copies at a sync destination.
@@ -136,6 +140,7 @@ impl Remedy {
                 Some(format!("conclave operator unseal -address={}", quoted(address))),
             ),
             Self::Node(remedy) => remedy.text_and_command(),
+            Self::ReachManagedKey { path } => stored::reach_managed_key(path),
             // The members' settings.
             Self::Configure { node, paths, setting } => members::configure(node, paths, setting),
             Self::CopySetting { node, from, name, reason } => {
@@ -174,18 +179,13 @@ impl Remedy {
                     .into(),
                 Some(format!("rm -- {}", quoted(marker))),
             ),
-            Self::MakeRoom => (
-                "Enlarge the node's volume, raise `data_bytes_max`, or delete data. Deleted data \
-                 frees its space only when you erase it with `conclave trash purge`, or by a \
-                 shorter retention with `-delay=false`."
-                    .into(),
-                None,
-            ),
+            Self::MakeRoom => (MAKE_ROOM.into(), None),
             // Secrets, leases and other stored objects.
             Self::RetryRevocations { accessor } => stored::retry_revocations(accessor),
             Self::CorrectJob => stored::correct_job(),
             Self::DismissCalls { ids } => stored::dismiss_calls(ids),
             Self::ReplaceIssuer { path } => stored::replace_issuer(path),
+            Self::RenewCrl { mount } => stored::renew_crl(mount),
             Self::RetrySync { destination } => stored::retry_sync(destination),
             Self::ReleaseHeld { destination } => stored::release_held(destination),
             Self::DeleteOrphaned { destination } => stored::delete_orphaned(destination),
@@ -208,3 +208,7 @@ impl Remedy {
         }
     }
 }
+
+const MAKE_ROOM: &str = "Enlarge the node's volume, raise `data_bytes_max`, or delete data. Deleted \
+    data frees its space only when you erase it with `conclave trash purge`, or by a shorter \
+    retention with `-delay=false`.";

@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use conclave_barrier::ledger::{Ledger as _, ReadPoint};
 use conclave_core::internal::lineage::Lineage;
-use conclave_core::internal::{Merged, Replacing, describe_contents, merge, safeguards};
+use conclave_core::internal::{
+    Merged, Replacing, describe_contents, key_notices, merge, safeguards,
+};
 use conclave_core::{Core, Error, ErrorCode, Pause};
 use conclave_lost_writes::internal::RowFilter;
 use conclave_proto::v1::epoch_change::Cause;
@@ -147,6 +149,7 @@ fn describe_losses(core: &Core, why: &str, plan: &mut RestorePlan) {
              again: {why}."
         ));
         plan.warnings.extend(warnings);
+        plan.warnings.extend(key_notices::of_backup(core.kernel()));
         return;
     }
     let contents = describe_contents(core).unwrap_or_else(|_| Some("its data is damaged".into()));

@@ -31,6 +31,7 @@ pub(super) fn grace(node: &Services, kind: Kind) -> Duration {
         Kind::NodeNotReady => election * 3,
         // A joining node has a temporary certificate until it is unsealed.
         Kind::TlsCertificateWarning => RENEWAL_GRACE,
+        Kind::ManagedKeyUnreachable => MANAGED_KEY_GRACE,
         _ => Duration::ZERO,
     }
 }
@@ -56,6 +57,8 @@ fn sealed(node: &Services) -> Finding {
 }
 
 const ELECTION_GRACE_MIN: Duration = Duration::from_secs(10);
+/// A key whose call has failed is probed again within ten seconds.
+const MANAGED_KEY_GRACE: Duration = Duration::from_secs(15);
 const RENEWAL_GRACE: Duration = Duration::from_secs(5);
 
 #[cfg(test)]

@@ -39,6 +39,7 @@ pub(super) const CHECKS: &[Check] = &[
     // A node and its links.
     causes::of_node,
     resources::seal,
+    resources::managed_keys,
     resources::clock,
     resources::audit_devices,
     resources::certificates,

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use conclave_audit::internal::stalled_since;
+use conclave_core::internal::managed_key_findings;
 use conclave_routes::problems::{Finding, Kind, NodeRemedy as Do, Remedy};
 
 use super::Services;
@@ -18,6 +19,11 @@ pub(super) fn seal(node: &Services) -> Vec<Finding> {
         };
         Finding::new(Kind::SealFailing, "", detail, Remedy::Node(remedy))
     }))
+}
+
+pub(super) fn managed_keys(node: &Services) -> Vec<Finding> {
+    let phase = node.base.phase();
+    phase.serving().map(|(_, core)| managed_key_findings(core)).unwrap_or_default()
 }
 
 pub(super) fn clock(node: &Services) -> Vec<Finding> {

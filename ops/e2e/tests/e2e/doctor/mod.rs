@@ -10,6 +10,7 @@ mod backups;
 mod command;
 mod coverage;
 mod machines;
+mod managed_keys;
 mod members;
 mod nodes;
 mod space;

@@ -17,7 +17,7 @@ use std::sync::Arc;
 use conclave_barrier::internal::uncommitted::as_plan;
 use conclave_budget::Charge;
 use conclave_kernel::endpoint::Context;
-use conclave_kernel::internal::Data;
+use conclave_kernel::internal::{Data, bound_keys};
 use conclave_kernel::namespaces::NamespaceRecord;
 use conclave_kernel::routing::Target;
 use conclave_kernel::{Error, ErrorCode, Operation, Request};
@@ -82,7 +82,8 @@ async fn find(cx: &mut Context<'_>, body: PlanRequest) -> Result<Plan, Error> {
     reader.move_to(namespace.id()?).await?;
     let mut preview = Preview { cx, reader, namespace, operation, path, pattern, data };
     let of_values = preview.of_values(&target).await?;
-    let consequences = [preview.run(&target).await?, of_values, planned].concat();
+    let kept = Vec::from_iter(preview.kept_keys(&target, &planned)?);
+    let consequences = [preview.run(&target).await?, of_values, planned, kept].concat();
     Ok(Plan { consequences, ..Plan::default() })
 }
 
@@ -143,6 +144,20 @@ impl Preview<'_, '_> {
             _ => [self.unknown_policies(target).await?, self.end_with_parent()?],
         };
         Ok(found.into_iter().flatten().collect())
+    }
+
+    /// Qualifies the deletion of a CA or key in a mount that has managed keys.
+    fn kept_keys(
+        &mut self,
+        target: &Target,
+        planned: &[Consequence],
+    ) -> Result<Option<Consequence>, Error> {
+        let Target::Mount { mount, .. } = target else { return Ok(None) };
+        let applies = self.operation == Operation::Delete
+            && planned.iter().any(|it| it.kind == Kind::RemovedKey)
+            && !bound_keys(self.cx.kernel, &mut self.reader.tx, mount)?.is_empty();
+        let message = "this destroys none of the mount's managed keys, which stay on their devices";
+        Ok(applies.then(|| Consequence::new(Kind::RemovedKey, message).asking(false)))
     }
 
     /// Warns if the object that the request would delete does not exist. To find out, it reads the

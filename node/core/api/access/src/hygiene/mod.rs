@@ -2,6 +2,7 @@
 
 pub(crate) mod backups;
 mod certificates;
+pub(crate) mod crls;
 pub(crate) mod departures;
 mod expiries;
 pub(crate) mod gauges;

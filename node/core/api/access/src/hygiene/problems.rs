@@ -169,7 +169,11 @@ fn report_of(kernel: &Kernel, kinds: &[&str], now_ms: u64) -> Result<Report, Err
     )
 }
 
-fn reader_in(kernel: &Kernel, namespace: NamespaceId, now_ms: u64) -> Result<Reader<'_>, Error> {
+pub(super) fn reader_in(
+    kernel: &Kernel,
+    namespace: NamespaceId,
+    now_ms: u64,
+) -> Result<Reader<'_>, Error> {
     let mut reader = Reader::new(kernel, kernel.transaction(), now_ms, Charge::for_report());
     reader.follows_writes = true;
     kernel.enter(&mut reader.tx, namespace).map(|()| reader)

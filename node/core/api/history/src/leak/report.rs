@@ -1,6 +1,7 @@
 //! The response: what was read and obtained, what is unknown, and what an operator must do by hand.
 
 mod changes;
+mod managed_keys;
 mod secret_rows;
 mod task_list;
 
@@ -327,6 +328,7 @@ impl<'a> Report<'a> {
             let copies = Copies::load(&history, &mut memory).await?;
             self.add_secrets(trace, &scope, secrets, &copies, &own, untraced.end).await?;
         }
+        self.add_managed_keys(&scope, &others).await?;
         for (key, (span, secret)) in others {
             let (by_entity, (path, action)) = (own.contains(&key), key);
             let span = span.view(scope.wall);

@@ -54,6 +54,14 @@ impl Recorder<'_> {
     pub(super) fn input(&self, tx: &mut Transaction) -> Result<Input, Error> {
         let (kernel, fields, request) = (&self.sink.kernel, self.effects.secret, self.seen.request);
         let Some(mount) = self.seen.mount else {
+            // Anyone who knows a device's PIN or credential can use its keys without the cluster.
+            if self.seen.path.starts_with("sys/managed-keys/") {
+                return Ok(Input::Fields {
+                    fields,
+                    body: request.body.clone(),
+                    is_password: false,
+                });
+            }
             let is_of_members = request.operation == Operation::Patch
                 && self.seen.path.starts_with("identity/group/name/");
             return if is_of_members { self.members(tx) } else { Ok(Input::Settings) };

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use conclave_access::internal::{
-    expiring_issuers, old_secrets, risky_tokens, unfinished_departures,
+    CRL_JOB, expiring_crls, expiring_issuers, old_secrets, risky_tokens, unfinished_departures,
 };
 use conclave_barrier::NamespaceId;
 use conclave_kernel::internal::{FailingJob, visit_job_failures};
@@ -101,7 +101,11 @@ impl Check {
                 let finding = Box::pin(readiness::administrators(kernel, now_ms)).await?;
                 finding.into_iter().map(|finding| (namespace, finding)).collect()
             }
-            Self::Issuers => Box::pin(expiring_issuers(kernel, namespace, now_ms)).await?,
+            Self::Issuers => {
+                let mut found = Box::pin(expiring_issuers(kernel, namespace, now_ms)).await?;
+                found.extend(Box::pin(expiring_crls(kernel, namespace, now_ms)).await?);
+                found
+            }
             Self::Secrets => Box::pin(old_secrets(kernel, namespace, now_ms)).await?,
             Self::Departures => Box::pin(unfinished_departures(kernel, namespace, now_ms)).await?,
         };
@@ -113,7 +117,7 @@ impl Check {
 async fn jobs(kernel: &Kernel) -> Result<Vec<(NamespaceId, Finding)>, Error> {
     let mut mounts = BTreeMap::<(NamespaceId, Vec<u8>), (u64, String)>::new();
     let count = |job: FailingJob| {
-        if !job.is_resuming {
+        if !job.is_resuming && job.name != CRL_JOB {
             let example = format!("{}: {}", job.name, job.error);
             mounts.entry((job.namespace, job.mount)).or_insert((0, example)).0 += 1;
         }

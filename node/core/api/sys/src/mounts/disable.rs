@@ -9,7 +9,7 @@ use conclave_routes::consequences::{Consequence, Kind};
 
 use super::extras::Extras;
 use super::path_to_change;
-use crate::trash;
+use crate::{key_notices, trash};
 
 pub(crate) fn disable(cx: &mut Context<'_>) -> Result<Response, Error> {
     let path = path_to_change(cx)?;
@@ -21,6 +21,9 @@ pub(crate) fn disable(cx: &mut Context<'_>) -> Result<Response, Error> {
         if !is_kept && cx.is_plan() {
             let message = format!("the trash is off, so the data of {path} is erased for good");
             cx.state(Consequence::new(Kind::Erased, message));
+        }
+        if let Some(notice) = key_notices::of_mount(cx.kernel, cx.tx.namespace(), mount) {
+            cx.state(Consequence::new(Kind::RemovedKey, notice).asking(false));
         }
         leases::revoke_mount(cx.tx, mount, &cx.call.unique, cx.call.now_ms)?;
         disabled::add(cx.tx, mount)?;

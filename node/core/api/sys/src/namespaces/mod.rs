@@ -301,6 +301,9 @@ fn delete(cx: &mut Context<'_>) -> Result<Response, Error> {
         let message = format!("the trash will not keep {path}, so its data is erased for good");
         cx.state(Consequence::new(Kind::Erased, message));
     }
+    if let Some(notice) = crate::key_notices::of_namespace(cx.kernel, namespace.id()?) {
+        cx.state(Consequence::new(Kind::RemovedKey, notice).asking(false));
+    }
     warnings.extend(crate::sync_warnings::of_deletion(cx.kernel, namespace.id()?));
     warnings.extend(crate::sync_warnings::of_blocks(cx.kernel, namespace.id()?));
     mark_removed(cx, &table, namespace, false)?;

@@ -1,5 +1,7 @@
 //! Erases entries: at a caller's request, and when their retention ends.
 
+use std::collections::BTreeSet;
+
 use conclave_barrier::{NamespaceId, Transaction};
 use conclave_kernel::endpoint::Context;
 use conclave_kernel::internal::Data;
@@ -8,11 +10,12 @@ use conclave_kernel::transaction::{begin, update};
 use conclave_kernel::trash::Entry;
 use conclave_kernel::{Error, ErrorCode, Kernel};
 use conclave_policy::Capability;
-use conclave_routes::trash::{Kind, PurgeRequest, Purged};
+use conclave_routes::trash::{Container, Family, Kind, PurgeRequest, Purged};
 
 use super::index::{self, Order};
 use super::scope::{Found, Scope};
 use super::{guards, item, kinds, lost, mount, namespace};
+use crate::key_notices;
 
 /// The most entries that one log entry erases.
 const BATCH_ENTRIES: usize = 64;
@@ -26,7 +29,7 @@ pub(super) fn purge(
 ) -> Result<Data<Purged>, Error> {
     let (scope, path) = (Scope::of(cx)?, cx.name());
     let ids = scope.find(cx.tx, path, id.as_deref(), BATCH_ENTRIES + 1)?;
-    let (mut purged, mut warning) = (0, None);
+    let (mut purged, mut warnings) = (0, BTreeSet::new());
     for id in ids.iter().take(BATCH_ENTRIES) {
         let Some(Found { entry, owner, .. }) = scope.load(cx.tx, id)? else { continue };
         // A lost mount or namespace at the same path is another one, and a marker is one version.
@@ -38,19 +41,41 @@ pub(super) fn purge(
             item::purge(&scope, cx.tx, &owner, &entry)?;
             let at = owner.mount.path.trim_end_matches('/');
             if scope.latest(cx.tx, at)?.is_some_and(|it| Kind::of(&it.kind) != Kind::Namespace) {
-                warning = Some(conclave_mount::trash::mount_warning(at));
+                warnings.insert(conclave_mount::trash::mount_warning(at));
+            }
+            if Kind::of(&entry.kind).family() == Family::Other {
+                let here = cx.tx.namespace();
+                warnings.extend(key_notices::of_purged_key(cx.kernel, here, &owner.mount));
             }
         } else {
             scope.require(
                 Capability::Delete,
                 &kinds::api_path(Kind::of(&entry.kind), &entry.name),
             )?;
+            warnings.extend(kept_keys(cx.kernel, cx.tx, &entry));
             erase(cx.kernel, cx.tx, &entry, cx.call.now_ms)?;
         }
         index::remove(cx.tx, &entry)?;
         purged += 1;
     }
-    Ok(Data::new(&Purged { purged, more: ids.len() > BATCH_ENTRIES })?.with_warnings(warning))
+    Ok(Data::new(&Purged { purged, more: ids.len() > BATCH_ENTRIES })?.with_warnings(warnings))
+}
+
+/// States that erasing an entry of a system route leaves its managed keys on their devices.
+fn kept_keys(kernel: &Kernel, tx: &mut Transaction, entry: &Entry) -> Option<String> {
+    let kind = Kind::of(&entry.kind);
+    if kind == Kind::ManagedKey {
+        return Some(key_notices::OF_REGISTRATION.into());
+    }
+    match kind.container()? {
+        Container::Mount => {
+            key_notices::of_mount(kernel, tx.namespace(), &mount::record(tx, entry).ok()?)
+        }
+        Container::Namespace => {
+            key_notices::of_namespace(kernel, namespace::record(kernel, tx, entry).ok()?.id().ok()?)
+        }
+        Container::Auth => None,
+    }
 }
 
 /// Erases a namespace's expired entries. A paused cluster keeps them, so that an operator who has

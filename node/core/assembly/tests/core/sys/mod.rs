@@ -5,6 +5,7 @@ mod ceremonies;
 mod clock;
 mod cluster;
 mod cors;
+mod key_notices;
 pub(crate) mod managed_keys;
 mod mounts;
 mod name_rotation;

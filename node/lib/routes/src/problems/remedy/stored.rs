@@ -32,6 +32,22 @@ pub(super) fn replace_issuer(path: &str) -> Steps {
     (text, None)
 }
 
+pub(super) fn reach_managed_key(path: &str) -> Steps {
+    let text = format!(
+        "Send `conclave read {}` to this node with -address: the field device_error has the cause. \
+         Repair the device or the node's access to it, or correct the key's settings. The node \
+         retries by itself.",
+        quoted(path)
+    );
+    (text, None)
+}
+
+pub(super) fn renew_crl(mount: &str) -> Steps {
+    let text = "Make the managed key available to the mount on the leader again. The CRL is then \
+                signed by itself, or at once with this command.";
+    (text.into(), Some(format!("conclave read {}", quoted(&format!("{mount}crl/rotate")))))
+}
+
 pub(super) fn retry_sync(destination: &str) -> Steps {
     let destination = quoted(destination);
     let text = format!(

@@ -194,7 +194,7 @@ pub(super) fn password_check(site: &Site, sample: &Sample, claim: Claim) {
 }
 
 /// The data of a hook, or `None` if the feature does not apply.
-fn hook<T>(claim: Claim<T>) -> Option<T> {
+pub(super) fn hook<T>(claim: Claim<T>) -> Option<T> {
     match claim {
         Claim::Hook(data) => Some(data),
         Claim::NotApplicable(_) => None,

@@ -3,6 +3,7 @@
 //! A new engine needs an entry in [`samples`]. Each test reports the failures of all engines.
 
 mod claims;
+mod managed_keys;
 mod samples;
 
 mod router_defaults;
@@ -71,6 +72,11 @@ fn password_check() {
     for_each_engine(|site, sample, coverage| {
         claims::password_check(site, sample, coverage.password_check);
     });
+}
+
+#[test]
+fn managed_keys() {
+    for_each_engine(|site, _, coverage| managed_keys::check(site, coverage.managed_keys));
 }
 
 /// Calls `check` with a new cluster for each engine, on which its sample's `setup` has run.

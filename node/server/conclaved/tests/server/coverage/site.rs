@@ -180,7 +180,7 @@ impl Site {
         findings
     }
 
-    fn record(&self) -> Arc<MountRecord> {
+    pub(super) fn record(&self) -> Arc<MountRecord> {
         let mounts = self.bench.kernel().mounts.at(&mut self.bench.transaction()).unwrap();
         mounts.get(self.mount).unwrap().clone()
     }

@@ -262,6 +262,14 @@ fn check_destination(before: &KeyRecord, after: &KeyRecord, resent: &[&str]) -> 
     }
 }
 
+/// Whether a field that selects a key's version has a new value.
+pub(super) fn selects_anew(before: &KeyRecord, after: &KeyRecord) -> bool {
+    let is_new = |name: &&str| {
+        after.fields.get(*name).is_some_and(|new| before.fields.get(*name) != Some(new))
+    };
+    VERSION_FIELDS.iter().any(is_new)
+}
+
 /// Returns a warning of the usages that only Vault has.
 fn check_usages(usages: &[String]) -> Result<Option<String>, Error> {
     let mut unused = Vec::new();
@@ -333,6 +341,8 @@ const DESTINATION_FIELDS: [&str; 9] = [
     "tls_skip_verify",
     "vault_name",
 ];
+/// A device ignores these once it is given the pinned version. For AWS, that is the key's ID.
+const VERSION_FIELDS: [&str; 3] = ["crypto_key_version", "key_version", "kms_key"];
 /// What a read shows for a secret. Vault's clients expect this text.
 const REDACTED: &str = "redacted";
 const FIELD_BYTES_MAX: usize = 64 << 10;
@@ -347,6 +357,11 @@ mod tests {
         let mut names = Vec::from_iter(secrets.map(|field| field.name));
         names.sort_unstable();
         assert_eq!(names, SECRET_FIELDS);
-        assert!(DESTINATION_FIELDS.iter().all(|name| FIELDS.iter().any(|it| it.name == *name)));
+        assert!(
+            DESTINATION_FIELDS
+                .iter()
+                .chain(&VERSION_FIELDS)
+                .all(|name| FIELDS.iter().any(|it| it.name == *name))
+        );
     }
 }

@@ -54,10 +54,12 @@ fn read(cx: &mut Context<'_>) -> Result<Response, Error> {
 async fn write(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
     cx.kernel.require_feature_level(FEATURE_LEVEL, "a managed key")?;
     let mut record = load_or_make(cx)?;
+    let before = record.clone();
     let mut warnings = body.apply(&mut record)?;
     record.write_id = ids::make_id(&cx.kernel.ports);
     let link = links::trial_link(cx.kernel, cx.tx, &record)?;
     let _pinning = registry::begin_pinning(cx.kernel, cx.tx, &record)?;
+    check_version(cx, &before, &record, &link).await?;
     let unchecked = match links::refuse_calls(cx.tx, &record) {
         Ok(()) => check(cx, &mut record, link).await?,
         Err(refusal) => Some(refusal),
@@ -67,6 +69,29 @@ async fn write(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
     }));
     record.store(cx.tx)?;
     Ok(Response { warnings, ..Response::empty() })
+}
+
+/// Refuses a new value that selects another version, because the pinned one would stay in use.
+async fn check_version(
+    cx: &Context<'_>,
+    before: &KeyRecord,
+    after: &KeyRecord,
+    link: &Link,
+) -> Result<(), Error> {
+    let Some(pin) = after.pin.as_ref().filter(|_| body::selects_anew(before, after)) else {
+        return Ok(());
+    };
+    links::refuse_calls(cx.tx, after)?;
+    let selected = link.find("").await.map_err(|fault| link.error(&fault))?;
+    if selected == Some(pin.device_key()) { Ok(()) } else { Err(another_key(after)) }
+}
+
+fn another_key(record: &KeyRecord) -> Error {
+    Error::invalid(format!(
+        "these settings lead to another key than the one that is pinned as {:?}; register that key \
+         under a new name",
+        record.name
+    ))
 }
 
 /// Pins the key, or checks that the settings still reach the pinned one. A device that is away is
@@ -95,11 +120,7 @@ async fn check(
         }
         // Every node would try the PIN, and so lock the token.
         Err(Fault::WrongPin) => Err(Error::invalid("the token rejected 'pin'")),
-        Err(Fault::Swapped) => Err(Error::invalid(format!(
-            "these settings lead to another key than the one that is pinned as {:?}; register that \
-             key under a new name",
-            record.name
-        ))),
+        Err(Fault::Swapped) => Err(another_key(record)),
         Err(fault) => Ok(Some(link.error(&fault))),
     }
 }

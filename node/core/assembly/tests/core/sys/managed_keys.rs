@@ -17,7 +17,7 @@ use conclave_x509::KeyType;
 use futures::FutureExt;
 use serde_json::{Value, json};
 
-/// A device for each `key_label`, which is empty at first. It generates a P-256 key, or a symmetric
+/// A device for each `key_label` or `key_version`, which is empty at first. It generates a P-256 key, or a symmetric
 /// one if the label starts with `aes`.
 #[derive(Default)]
 pub(crate) struct MemoryDevices(Mutex<BTreeMap<String, Arc<MemoryDevice>>>);
@@ -37,7 +37,7 @@ impl MemoryDevices {
 
 impl Devices for MemoryDevices {
     fn open(&self, settings: &DeviceSettings<'_>) -> Result<Arc<dyn Device>, String> {
-        match settings.get("key_label") {
+        match [settings.get("key_label"), settings.get("key_version")].concat().as_str() {
             "" => Err("'key_label' is missing".into()),
             label => Ok(self.get(label)),
         }
@@ -155,6 +155,17 @@ fn bad_settings_are_refused_and_change_nothing() {
     assert_eq!(bench.read(KEY).unwrap(), before);
     bench.set_feature_level(6);
     assert_refused(bench.write(KEY, &json!({})), "until every member is upgraded");
+}
+
+#[test]
+fn another_version_is_refused_even_while_the_device_is_away() {
+    let ((bench, devices), path) = (bench(), "sys/managed-keys/transit/ca");
+    bench.write(path, &json!({"key_version": 1, "allow_generate_key": true})).unwrap();
+    let select = || bench.write(path, &json!({"key_version": 2}));
+    assert_refused(select(), "another key than the one that is pinned");
+    devices.get("2").set(away());
+    assert_eq!(code(select()), ErrorCode::Unavailable);
+    assert_eq!(bench.read(path).unwrap()["key_version"], "1");
 }
 
 #[test]

@@ -20,6 +20,7 @@ pub(crate) async fn copy(pass: &Pass<'_>, mount: &str) -> Result<(), Error> {
     if issuers.source.values().any(|issuer| issuers.copy_of(issuer).is_none()) {
         pass.note(&path, Status::Manual, NO_CA);
     }
+    note_managed_keys(pass, mount, &issuers).await;
     let roles = walk(pass, &format!("{mount}roles/")).await?;
     pass.each(roles, async |path| copy_role(pass, path, &issuers).await).await?;
     for (list, advice) in [("certs", ISSUED), ("certs/revoked", REVOKED)] {
@@ -38,6 +39,27 @@ pub(crate) async fn copy(pass: &Pass<'_>, mount: &str) -> Result<(), Error> {
         pass.each([format!("{mount}{list}")], compare).await?;
     }
     Ok(())
+}
+
+/// Names the managed keys of the issuers that cannot sign on the target. The mount's issuers are
+/// reported anyway, so a key that the token cannot read is skipped.
+async fn note_managed_keys(pass: &Pass<'_>, mount: &str, issuers: &Issuers) {
+    let signs = |id: &String| !text(&issuers.target[id], "key_id").is_empty();
+    let missing = issuers.source.values().filter(|it| !issuers.copy_of(it).is_some_and(signs));
+    let ids = missing.map(|issuer| text(issuer, "key_id")).filter(|id| !id.is_empty());
+    for id in BTreeSet::from_iter(ids) {
+        let path = format!("{mount}key/{id}");
+        if let Ok(Some(key)) = pass.source.object(&path).await
+            && let Some(name) = key["managed_key_name"].as_str()
+        {
+            let advice = format!(
+                "this managed key stays on its device; register it with `conclave write \
+                 sys/managed-keys/TYPE/{name} ...`, run `conclave write {mount}keys/generate/kms \
+                 managed_key_name={name}`, and write its certificates to {mount}issuers/import/cert"
+            );
+            pass.note(&path, Status::Manual, &advice);
+        }
+    }
 }
 
 /// The issuers of a mount on both servers, by ID.

@@ -21,6 +21,9 @@ pub(crate) async fn copy(
         (Some(advice), None) => Ok(Outcome::Noted(Status::Manual, advice.into())),
         // The operator has imported the key material from elsewhere.
         (Some(_), Some(existing)) if existing["imported_key"] == true => Ok(Outcome::Skipped),
+        (Some(_), Some(existing)) if is_managed(key) && is_managed(existing) => {
+            Ok(Outcome::Skipped)
+        }
         (Some(_), Some(_)) => Ok(Outcome::Noted(Status::Conflict, OTHER_KEY.into())),
     };
     if existing.is_some() || matches!(outcome, Ok(Outcome::Changed(_))) {
@@ -43,12 +46,25 @@ pub(crate) fn obstacle(key: &Value) -> Option<&'static str> {
              re-encrypt the data that you still need with a key of another name",
         );
     }
+    if is_managed(key) {
+        return Some(
+            "a managed key stays on its device, so only the name is reserved; register it with \
+             `conclave write sys/managed-keys/TYPE/NAME ...`, delete the reservation, and run \
+             `conclave write PATH type=managed_key managed_key_name=NAME`; decrypt its ciphertexts \
+             on the source, because they do not carry over",
+        );
+    }
     let is_complete = key["allow_plaintext_backup"] == true || exported_type(key).is_some();
     (key["exportable"] != true || !is_complete).then_some(
         "the key cannot be exported, so only its name is reserved; set exportable and \
          allow_plaintext_backup on the source, which is permanent, or re-encrypt your data with a \
          key of another name",
     )
+}
+
+pub(crate) fn is_managed(key: &Value) -> bool {
+    let mut versions = fields::entries(&key["keys"]);
+    key["type"] == "managed_key" || versions.any(|(_, it)| it["managed_key_name"].is_string())
 }
 
 pub(crate) async fn restore(
@@ -162,3 +178,16 @@ pub(crate) const SETTINGS: &[&str] = &[
     "min_decryption_version",
     "min_encryption_version",
 ];
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_managed_key_is_never_exported() {
+        let typed = json!({"type": "rsa-3072", "keys": {"1": {"managed_key_name": "a"}}});
+        for key in [json!({"type": "managed_key", "exportable": true}), typed] {
+            assert!(obstacle(&key).unwrap().contains("type=managed_key managed_key_name="));
+        }
+    }
+}

@@ -20,6 +20,9 @@ pub(crate) fn wanted(pass: &Pass<'_>, path: &str, mount: &Value) -> Value {
             and tune the mount";
         pass.note(path, Status::Manual, advice);
     }
+    if !fields::is_unset(&mount["config"]["allowed_managed_keys"]) {
+        pass.note(path, Status::Manual, MANAGED_KEYS);
+    }
     for (name, limit) in LOCKOUT_LIMITS {
         if tuning[LOCKOUT][name].as_u64() > Some(limit) {
             tuning[LOCKOUT][name] = limit.into();
@@ -96,6 +99,9 @@ fn is_token_mount(mount: &Value) -> bool {
     ["token", "ns_token"].contains(&fields::text(mount, "type"))
 }
 
+const MANAGED_KEYS: &str = "the registrations in allowed_managed_keys are not copied; register each \
+    with `conclave write sys/managed-keys/TYPE/NAME ...`, and list it by its name, because its UUID \
+    changes";
 const LOCKOUT: &str = "user_lockout_config";
 const DISABLE: &str = "lockout_disable";
 const LOCKOUT_LIMITS: [(&str, u64); 3] = [
@@ -110,7 +116,7 @@ const COPIED: &[&str] = &[
     "token_type",
     "passthrough_request_headers",
     "allowed_response_headers",
+    "allowed_managed_keys",
 ];
 const AUDIT_KEYS: &[&str] = &["audit_non_hmac_request_keys", "audit_non_hmac_response_keys"];
-const WITHOUT_EFFECT: &[&str] =
-    &["allowed_managed_keys", "delegated_auth_accessors", "trim_request_trailing_slashes"];
+const WITHOUT_EFFECT: &[&str] = &["delegated_auth_accessors", "trim_request_trailing_slashes"];

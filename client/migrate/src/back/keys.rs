@@ -35,6 +35,9 @@ pub(super) async fn copy(vault: &Side<'_>, object: Object<'_>) -> Result<Outcome
     };
     match &existing {
         None if object.base.is_some() => return Ok(conflict("it is deleted")),
+        None if transit::is_managed(&key) => {
+            return Ok(Outcome::Noted(Status::Manual, NEW_MANAGED_KEY.into()));
+        }
         None if transit::obstacle(&key).is_some() => {
             return Ok(Outcome::Noted(Status::Manual, NEW_KEY.into()));
         }
@@ -108,6 +111,8 @@ const NEW_KEY: &str = "Vault lacks this key, so it cannot decrypt or verify the 
     `encrypt` there would create another key; to copy it, run `conclave write PATH/config \
     exportable=true allow_plaintext_backup=true`, which is permanent, and run again; or else \
     decrypt the data with Conclave and encrypt it with Vault";
+const NEW_MANAGED_KEY: &str = "Vault lacks this key, and its managed key stays on its device; to \
+    sign there, register that in Vault Enterprise; decrypt its data with Conclave";
 const NEW_VERSIONS: &str = "Vault lacks this key's new versions, so it cannot decrypt or verify \
     their data; to copy them, write `exportable=true allow_plaintext_backup=true` to PATH/config \
     on both servers, which is permanent, and run again; or else decrypt the data with Conclave \

@@ -11,6 +11,7 @@ mod gcp;
 mod kubernetes;
 mod kv;
 pub(crate) mod ldap;
+mod managed_keys;
 mod pki;
 mod ssh;
 mod totp;

@@ -5,6 +5,7 @@ use bytes::Bytes;
 use conclave_ssh::import::{self, Issuer};
 use serde_json::{Value, json};
 
+use super::managed_keys::advice;
 use crate::grants::Lease;
 use crate::{Error, Fields, Kind, Mount, Result, Rule, View};
 
@@ -19,6 +20,12 @@ fn import(mount: &Mount) -> Result {
     } else if SINGLE_CA.iter().any(|key| source.contains(key)) {
         source.object("config/ca", || single_ca(mount))?;
     }
+
+    source.one("config/ca_managed_key", |record| {
+        source.report_as("config/ca");
+        let name = record.text("key_name")?;
+        Err(Error::manual(advice(mount, &format!("config/ca managed_key_name={name}"))))
+    })?;
 
     let mut roles = Vec::new();
     source.each("roles/", |name, role| {
@@ -216,6 +223,21 @@ mod tests {
         let mut findings = vault.import().findings();
         findings.retain(|finding| finding.contains("instead of ssh-rsa"));
         assert!(matches!(&findings[..], [only] if only.starts_with("ssh/roles/v0: ")));
+    }
+
+    #[test]
+    fn a_ca_with_a_managed_key_is_reported_and_its_mount_may_still_use_the_key() {
+        let mut vault = Vault::default();
+        let tuning = json!({"config": {"allowed_managed_keys": ["hsm"]}});
+        let prefix = vault.mount_with("ssh/", "ssh", tuning);
+        let record = json!({"key_id": "id", "key_name": "hsm", "public_key": "ssh-rsa AAAA"});
+        vault.put(&format!("{prefix}config/ca_managed_key"), record);
+        let imported = vault.import();
+        let findings = imported.findings();
+        let [finding] = &findings[..] else { panic!("{findings:?}") };
+        assert!(finding.starts_with("ssh/config/ca: "), "{finding}");
+        assert!(finding.contains("`conclave write ssh/config/ca managed_key_name=hsm`"));
+        assert_eq!(imported.read("sys/mounts/ssh/tune")["allowed_managed_keys"], json!(["hsm"]));
     }
 
     #[test]

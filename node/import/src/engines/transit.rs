@@ -11,6 +11,7 @@ use conclave_transit::import::Key;
 use serde_json::json;
 use serde_json::value::{RawValue, to_raw_value};
 
+use super::managed_keys::advice;
 use crate::snapshot::decompress;
 use crate::{Error, Fields, Kind, Mount, Result, Rule};
 
@@ -55,6 +56,7 @@ fn read(mount: &Mount, stored_name: &str, name: &str) -> Result<Key> {
     let (policy, archive) = (take("policy"), take("archive"));
     let (policy, archive) = (policy?.unwrap_or_default(), archive?);
     let fields = mount.source.parse(&policy)?;
+    refuse_managed(mount, name, &fields)?;
     check(&fields)?;
     let (mut policy, period) = (decompress(&policy)?, fields.get::<i64>(PERIOD)?);
     let nearest = if period > 0 { period.clamp(HOUR_NS, PERIOD_NS_MAX) } else { 0 };
@@ -75,6 +77,27 @@ fn with_period(policy: &[u8], period_ns: i64) -> serde_json::Result<Vec<u8>> {
     serde_json::to_vec(&fields)
 }
 
+/// Vault's format for the ciphertexts of a managed key is not published, so only signatures carry over.
+fn refuse_managed(mount: &Mount, name: &str, policy: &Fields) -> Result {
+    let mut ids = Vec::new();
+    for (number, version) in policy.entries("keys")? {
+        version.ignore_all();
+        if version.is_set("managed_key_id") {
+            ids.push(format!("{} for version {number}", version.text("managed_key_id")?));
+        }
+    }
+    if ids.is_empty() {
+        return Ok(());
+    }
+    let advice = advice(mount, &format!("keys/{name} type=managed_key managed_key_name=NAME"));
+    Err(Error::manual(format!(
+        "{advice} once you have deleted {}reserved-keys/{name}. Vault's key has the UUID {}. \
+         Ciphertexts do not carry over",
+        mount.record.path,
+        ids.join(", ")
+    )))
+}
+
 /// Marks the fields that the engine decodes as read, so that any other is reported.
 fn check(policy: &Fields) -> Result {
     if policy.flag("soft_deleted")? {
@@ -90,6 +113,7 @@ fn reserve(mount: &Mount, name: &str, error: Error) -> Error {
     let (Error::Manual(cause) | Error::Failed(cause)) = &error else { return error };
     let is_unsupported = matches!(error, Error::Manual(_)) || cause.contains("not supported");
     let finding = if is_unsupported { Error::Manual } else { Error::Failed };
+    let cause = cause.strip_prefix("not imported, because ").unwrap_or(cause);
     match mount.request(Operation::Write, &format!("reserved-keys/{name}"), &json!({})) {
         Ok(_) => finding(format!(
             "not imported: {cause}. Its name is reserved; move its data to another key before the \
@@ -212,7 +236,11 @@ mod tests {
             ("cut", json!({"latest_version": 2, "keys": keys}), "version 2"),
             ("damaged", json!("text"), "not a JSON object"),
             ("deleted", json!({"soft_deleted": true, "keys": keys}), "soft-deleted"),
-            ("managed", json!({"type": 10, "keys": {"1": {"managed_key_id": "a"}}}), "key type"),
+            (
+                "managed",
+                json!({"type": 10, "keys": {"1": {"managed_key_id": "a"}}}),
+                "conclave write transit/keys/managed type=managed_key",
+            ),
             ("xchacha", json!({"type": 11, "soft_deleted": false, "keys": keys}), "key type"),
         ];
         for (name, policy, _) in &policies {

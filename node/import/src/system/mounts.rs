@@ -150,12 +150,10 @@ fn create_one(
         body["config"]["token_type"] = json!(name.ok_or_else(|| config.malformed("token_type"))?);
     }
     let kind = enable(namespace, entry, fields, &body, runs_plugins)?;
-    // The record below must have the tuning, because lockouts depend on it.
-    tune(namespace, &entry.path, fields, &config)?;
 
     let (path, accessor) = (entry.path.clone(), fields.text("accessor")?);
     let id = hex::decode(entry.uuid.replace('-', "")).unwrap_or_default();
-    let record = namespace.transact(move |kernel, tx, _| {
+    namespace.transact(move |kernel, tx, _| {
         let keep_identifiers = |mount: &mut MountRecord| {
             if id.len() == mount.id.len() {
                 mount.id.clone_from(&id);
@@ -167,6 +165,12 @@ fn create_one(
         kernel.mounts.at(tx)?.rewrite(tx, |mounts| {
             mounts.iter_mut().filter(|mount| mount.path == path).for_each(keep_identifiers);
         })?;
+        Ok(())
+    })?;
+    // Some settings are stored by accessor. The record must have the others, for lockouts.
+    tune(namespace, &entry.path, fields, &config)?;
+    let path = entry.path.clone();
+    let record = namespace.transact(move |kernel, tx, _| {
         kernel.mounts.at(tx)?.get(&path).cloned().ok_or_else(EngineError::not_found)
     })?;
     namespace.accessors.borrow_mut().insert(record.accessor.clone(), record.accessor.clone());

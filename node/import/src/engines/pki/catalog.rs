@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 
 use super::revoked_ms;
 use super::settings::URL_LISTS;
+use crate::engines::managed_keys::advice;
 use crate::{Error, Fields, Mount, Result, Rule};
 
 #[derive(Default)]
@@ -53,10 +54,9 @@ pub(super) fn import(mount: &Mount) -> Result {
 fn key(mount: &Mount, id: String, name: String, record: &Fields) -> Result<String> {
     if record.text("private_key_type")? == "ManagedPrivateKey" || record.is_set("external_key_ref")
     {
-        return Err(Error::manual(
-            "not imported, because the key is in an external key service; create another issuer \
-             and cross-sign it before the cut-over",
-        ));
+        let name = if name.is_empty() { name } else { format!(" key_name={name}") };
+        let advice = advice(mount, &format!("keys/generate/kms managed_key_name=NAME{name}"));
+        return Err(Error::manual(format!("{advice}, after which its issuers sign again")));
     }
     record.ignore(&["public_key"]);
     let key = PrivateKey::from_pem(&record.text("private_key")?).map_err(failed)?;

@@ -160,7 +160,8 @@ fn no_other_issuer_replaces_a_default_that_is_not_imported() {
     ]);
     assert_eq!(imported.read("pki/config/issuers")["default"], "");
     let findings = imported.findings().join("\n");
-    assert!(findings.contains("pki/issuer/a: ") && findings.contains("external key service"));
+    assert!(findings.contains("pki/issuer/a: ") && findings.contains("pki/key/a: "));
+    assert!(findings.contains("`conclave write pki/keys/generate/kms managed_key_name=NAME`"));
 }
 
 #[test]

@@ -5,7 +5,7 @@ use conclave_kernel::internal::may_get_in;
 use conclave_kernel::pause::Pause;
 use conclave_kernel::{Error, Kernel};
 use conclave_routes::problems::{Kind, LIST, Problem, Remedy};
-use conclave_sys_api::internal::key_notices::{Registration, bound_objects, namespaces};
+use conclave_sys_api::internal::key_notices::{bound_objects, namespaces, registrations};
 
 /// Completes the details of `problems`. Their subjects stay, because members get those of dismissals.
 pub(crate) async fn describe(cx: &mut Context<'_>, problems: &mut [Problem]) -> Result<(), Error> {
@@ -33,12 +33,12 @@ async fn name_keys(kernel: &Kernel, problems: &mut [Problem], may_list: impl Fn(
         return;
     }
     for (namespace, id) in namespaces(kernel) {
-        for key in Registration::all(kernel, id) {
-            for problem in unnamed.extract_if(.., |it| it.subject == key.id) {
+        for (uuid, path) in registrations(kernel, id) {
+            for problem in unnamed.extract_if(.., |it| it.subject == uuid) {
                 if may_list(&namespace) {
-                    problem.detail = format!("{namespace}{}: {}", key.path(), problem.detail);
+                    problem.detail = format!("{namespace}{path}: {}", problem.detail);
                     problem.remedy =
-                        Remedy::ReachManagedKey { path: key.path() }.advice(&namespace);
+                        Remedy::ReachManagedKey { path: path.clone() }.advice(&namespace);
                 }
             }
         }

@@ -3,7 +3,7 @@
 pub use crate::kept_response::{KeptResponse, keep_cluster_response, parse_fetch};
 /// What other features state about managed keys.
 pub mod key_notices {
-    pub use crate::key_notices::{Registration, bound_objects, namespaces, of_backup};
+    pub use crate::key_notices::{bound_objects, namespaces, of_backup, registrations};
 }
 pub use crate::key_routes::is_rekey_update;
 /// The registry of keys on devices.

@@ -5,38 +5,16 @@
 use conclave_barrier::{NamespaceId, Transaction};
 use conclave_kernel::internal::bound_keys;
 use conclave_kernel::mounts::MountRecord;
-use conclave_kernel::{Error, Kernel, errors, rows};
+use conclave_kernel::{Error, Kernel};
 use conclave_mount::internal::Claim;
 use conclave_routes::consequences::{Consequence, Kind};
-use prost::Message;
 
-/// The fields of a stored registration that name it. Its credentials are not decoded.
-#[derive(Clone, Message)]
-pub struct Registration {
-    #[prost(string, tag = "1")]
-    name: String,
-    /// Its UUID.
-    #[prost(string, tag = "2")]
-    pub id: String,
-    #[prost(string, tag = "3")]
-    kind: String,
-}
+use crate::managed_keys::KeyRecord;
 
-impl Registration {
-    /// Lists those of a namespace.
-    pub fn all(kernel: &Kernel, namespace: NamespaceId) -> Vec<Self> {
-        read_in(kernel, namespace, |tx| {
-            let listed = tx.list(&rows::managed_key(""), None, usize::MAX);
-            let names = listed.map_err(errors::from_barrier)?.names;
-            let load = |name: &String| rows::read(tx, &rows::managed_key(name)).transpose();
-            names.iter().filter_map(load).collect()
-        })
-    }
-
-    /// Its API path in its namespace.
-    pub fn path(&self) -> String {
-        format!("sys/managed-keys/{}/{}", self.kind, self.name)
-    }
+/// The UUID and the API path of each key that is registered in a namespace.
+pub fn registrations(kernel: &Kernel, namespace: NamespaceId) -> Vec<(String, String)> {
+    let keys = read_in(kernel, namespace, KeyRecord::all);
+    keys.iter().map(|key| (key.id.clone(), key.path())).collect()
 }
 
 /// The full path and the ID of every namespace, starting with the root.
@@ -81,7 +59,7 @@ pub(crate) fn of_mount(
 /// Like [`of_mount`]. It names no key, because the caller may have no rights in the namespace.
 pub(crate) fn of_namespace(kernel: &Kernel, namespace: NamespaceId) -> Option<String> {
     let text = "the namespace's managed keys stay on their devices";
-    (!Registration::all(kernel, namespace).is_empty()).then(|| text.into())
+    (!registrations(kernel, namespace).is_empty()).then(|| text.into())
 }
 
 /// Like [`of_mount`], for a deleted key or CA. An engine lists only the objects that it still has, so
@@ -92,8 +70,7 @@ pub(crate) fn of_purged_key(
     mount: &MountRecord,
 ) -> Option<String> {
     let claim = kernel.engines.of(mount).ok()?.coverage()?.managed_keys;
-    let applies =
-        matches!(claim, Claim::Hook(_)) && !Registration::all(kernel, namespace).is_empty();
+    let applies = matches!(claim, Claim::Hook(_)) && !registrations(kernel, namespace).is_empty();
     applies.then(|| "if it used a managed key, that key stays on its device".into())
 }
 

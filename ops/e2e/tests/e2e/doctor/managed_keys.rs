@@ -84,7 +84,6 @@ fn deny_and_rotate(clusters: &mut Clusters) {
 }
 
 fn allow_and_rotate(clusters: &mut Clusters, problem: &Problem) {
-    assert!(clusters.doctor().report().find("job_failing").is_none());
     clusters.allow();
     run_remedy(clusters, problem);
 }

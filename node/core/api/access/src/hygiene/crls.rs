@@ -10,10 +10,6 @@ use serde::Deserialize;
 use super::DAY_MS;
 use super::problems::{Found, reader_in};
 
-/// The job that signs those CRLs, in an engine that lists certificates. [`expiring_crls`] reports its
-/// failures.
-pub const CRL_JOB: &str = "publish-crl";
-
 /// The response of `crl/status`.
 #[derive(Default, Deserialize)]
 #[serde(default)]

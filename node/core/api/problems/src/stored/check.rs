@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use conclave_access::internal::{
-    CRL_JOB, expiring_crls, expiring_issuers, old_secrets, risky_tokens, unfinished_departures,
+    expiring_crls, expiring_issuers, old_secrets, risky_tokens, unfinished_departures,
 };
 use conclave_barrier::NamespaceId;
 use conclave_kernel::internal::{FailingJob, visit_job_failures};
@@ -117,7 +117,7 @@ impl Check {
 async fn jobs(kernel: &Kernel) -> Result<Vec<(NamespaceId, Finding)>, Error> {
     let mut mounts = BTreeMap::<(NamespaceId, Vec<u8>), (u64, String)>::new();
     let count = |job: FailingJob| {
-        if !job.is_resuming && job.name != CRL_JOB {
+        if !job.is_resuming {
             let example = format!("{}: {}", job.name, job.error);
             mounts.entry((job.namespace, job.mount)).or_insert((0, example)).0 += 1;
         }

@@ -3,6 +3,7 @@
 use conclave_kernel::Error;
 use conclave_mount::Hint;
 use conclave_mount::fields::{Boolean, StringList, parse_bool};
+use conclave_mount::internal::managed_keys::Fault;
 use conclave_x509::{KeyType, pem};
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -283,8 +284,8 @@ fn check_usages(usages: &[String]) -> Result<Option<String>, Error> {
     Ok((!unused.is_empty()).then(|| format!("no route has these usages: {}", unused.join(", "))))
 }
 
-/// The response to a read.
-pub(super) fn view(record: &KeyRecord) -> Value {
+/// The response to a read. `fault` is that of this node's last call to the device.
+pub(super) fn view(record: &KeyRecord, fault: Option<Fault>) -> Value {
     let mut view = Map::new();
     for field in FIELDS.iter().filter(|field| field.kinds.contains(&&*record.kind)) {
         let stored = record.fields.get(field.name);
@@ -315,6 +316,7 @@ pub(super) fn view(record: &KeyRecord) -> Value {
         ("allow_generate_key", json!(record.allow_generate_key)),
         ("allow_replace_key", json!(record.allow_replace_key)),
         ("allow_store_key", json!(record.allow_store_key)),
+        ("device_error", json!(fault.map(|fault| fault.to_string()).unwrap_or_default())),
         ("pinned_type", json!(pinned_type.unwrap_or_default())),
         ("pinned_version", json!(pin.map_or("", |pin| &pin.version))),
         ("public_key", json!(der.map(|der| pem::encode("PUBLIC KEY", der)).unwrap_or_default())),

@@ -18,7 +18,7 @@ pub(crate) struct KeyRecord {
     pub(super) name: String,
     /// A UUID.
     #[prost(string, tag = "2")]
-    pub(super) id: String,
+    pub(crate) id: String,
     /// The type of its device, such as `pkcs11`.
     #[prost(string, tag = "3")]
     pub(super) kind: String,
@@ -68,7 +68,7 @@ impl KeyRecord {
     }
 
     /// The keys of the transaction's namespace, by name.
-    pub(super) fn all(tx: &mut Transaction) -> Result<Vec<Self>, Error> {
+    pub(crate) fn all(tx: &mut Transaction) -> Result<Vec<Self>, Error> {
         Self::names(tx)?.iter().filter_map(|name| Self::load(tx, name).transpose()).collect()
     }
 
@@ -77,7 +77,7 @@ impl KeyRecord {
     }
 
     /// The API path that manages it.
-    pub(super) fn path(&self) -> String {
+    pub(crate) fn path(&self) -> String {
         format!("sys/managed-keys/{}/{}", self.kind, self.name)
     }
 

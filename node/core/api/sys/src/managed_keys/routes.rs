@@ -45,10 +45,8 @@ fn names(cx: &mut Context<'_>) -> Result<Response, Error> {
 
 fn read(cx: &mut Context<'_>) -> Result<Response, Error> {
     let record = load(cx)?.ok_or_else(Error::not_found)?;
-    let mut view = body::view(&record);
     let fault = links::fault(cx.kernel, cx.tx.namespace(), &record);
-    view["device_error"] = fault.map(|fault| fault.to_string()).unwrap_or_default().into();
-    Response::json(&view)
+    Response::json(&body::view(&record, fault))
 }
 
 async fn write(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {

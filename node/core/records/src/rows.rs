@@ -358,12 +358,6 @@ pub fn password_policies() -> Path {
     path(&["password-policies"], false)
 }
 
-/// A managed key, or with an empty `name` their directory.
-#[doc(hidden)]
-pub fn managed_key(name: &str) -> Path {
-    path(&["managed-keys", name][..if name.is_empty() { 1 } else { 2 }], false)
-}
-
 /// A path below `identity/`.
 pub fn identity(below: &[&str]) -> Path {
     path(&[&["identity"], below].concat(), false)

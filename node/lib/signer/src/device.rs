@@ -32,7 +32,7 @@ pub struct DeviceSettings<'a> {
     pub kind: &'a str,
     /// The key's name in the registry.
     pub name: &'a str,
-    /// The fields of this type that are set. Numbers are in decimal, and a flag is `true` or missing.
+    /// The fields of this type that are set. A flag is `true` or `false`.
     pub fields: &'a BTreeMap<String, String>,
     /// The ID of the key's namespace.
     pub namespace_id: [u8; 16],

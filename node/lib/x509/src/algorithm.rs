@@ -41,7 +41,6 @@ impl Hash {
     }
 
     /// The length of a digest.
-    #[doc(hidden)]
     pub fn digest_bytes(self) -> usize {
         self.function().output_len()
     }
@@ -92,7 +91,6 @@ impl fmt::Display for Algorithm {
 
 impl Algorithm {
     /// The hash function whose digest is signed; `None` for Ed25519.
-    #[doc(hidden)]
     pub fn hash(self) -> Option<Hash> {
         match self {
             Self::Rsa(hash) | Self::RsaPss(hash) | Self::Ecdsa(hash) => Some(hash),

@@ -77,8 +77,7 @@ impl CertificateTemplate {
     }
 
     /// Encodes the certificate for a signature that is made elsewhere.
-    #[doc(hidden)]
-    pub fn unsigned(self, signer: &Signatory<'_>) -> Result<Unsigned<Certificate>> {
+    pub(crate) fn unsigned(self, signer: &Signatory<'_>) -> Result<Unsigned<Certificate>> {
         let time = |seconds| Any::from_der(&Time::from(date_time(seconds)?).to_der()?);
         let extensions =
             self.extensions.into_iter().map(AnyExtension::from).chain(self.other_extensions);

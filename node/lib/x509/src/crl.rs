@@ -101,8 +101,7 @@ impl CrlTemplate {
     }
 
     /// Encodes the CRL for a signature that is made elsewhere.
-    #[doc(hidden)]
-    pub fn unsigned(
+    pub(crate) fn unsigned(
         mut self,
         entries: impl IntoIterator<Item = CrlEntry>,
         signer: &Signatory<'_>,

@@ -79,8 +79,7 @@ impl CertificateRequest {
     }
 
     /// Encodes such a request for a signature that is made elsewhere.
-    #[doc(hidden)]
-    pub fn unsigned(
+    pub(crate) fn unsigned(
         signer: &Signatory<'_>,
         extensions: Vec<Extension>,
     ) -> Result<Unsigned<Vec<u8>>> {

@@ -29,11 +29,8 @@ mod serial;
 
 mod deprecated;
 
-/// Items for the other crates of this workspace. They are outside the compatibility promise.
 #[doc(hidden)]
-pub mod internal {
-    pub use crate::signed::{Signatory, Unsigned};
-}
+pub mod internal;
 
 pub use algorithm::{Algorithm, Hash};
 pub use alt_names::{AltNames, OtherName};

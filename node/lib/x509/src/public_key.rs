@@ -81,13 +81,11 @@ impl PublicKey {
     }
 
     /// Parses a `SubjectPublicKeyInfo`.
-    #[doc(hidden)]
     pub fn from_der(der: &[u8]) -> Result<Self> {
         Ok(Self(SubjectPublicKeyInfoOwned::from_der(der)?))
     }
 
     /// Encodes the `SubjectPublicKeyInfo`.
-    #[doc(hidden)]
     pub fn to_der(&self) -> Result<Vec<u8>> {
         Ok(self.0.to_der()?)
     }
@@ -132,7 +130,6 @@ impl PublicKey {
     }
 
     /// Like [`verify`](Self::verify), for the message's digest.
-    #[doc(hidden)]
     pub fn verify_digest(&self, algorithm: Algorithm, digest: &[u8], signature: &[u8]) -> bool {
         let verify = || {
             let key =
@@ -143,7 +140,6 @@ impl PublicKey {
     }
 
     /// Whether a key of this type has signatures with `algorithm`.
-    #[doc(hidden)]
     pub fn fits(&self, algorithm: Algorithm) -> bool {
         self.key_type().and_then(|key_type| verifier(key_type, algorithm)).is_some()
     }

@@ -127,7 +127,7 @@ impl Content {
                 revoked_at: self.revoked_at(entry),
                 extensions: Vec::new(),
             });
-            template.unsigned(entries, signer).internal()
+            signer.crl(template, entries).internal()
         });
         let crl = SignedCrl { der: signing.await?.into(), this_update, next_update, number };
         cache.keep(self.series, &crl);

@@ -167,6 +167,6 @@ impl<'a> Draft<'a> {
         let mut template =
             CertificateTemplate::new(serial, subject, validity, public_key, extensions);
         template.other_extensions = self.other_extensions;
-        template.unsigned(signer).internal()
+        signer.certificate(template).internal()
     }
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use conclave_mount::effects::CHANGES;
 use conclave_mount::{Context, Endpoint, Reply, post};
-use conclave_x509::{CertificateRequest, extension};
+use conclave_x509::extension;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -170,7 +170,7 @@ async fn intermediate(mut cx: Context<'_>, body: CsrRequest) -> Result<Reply<Csr
     let signing_key = key.open(&mut cx)?;
     let signer = signing_key.signatory(name, keys::algorithm(key.key_type(), &role)?);
     warnings.extend(keys::overridden_choices(signer.algorithm, &role));
-    let unsigned = CertificateRequest::unsigned(&signer, extensions).internal()?;
+    let unsigned = signer.request(extensions).internal()?;
     let csr = output.encode("CERTIFICATE REQUEST", &signing_key.complete(unsigned).await?);
     let key = NewKey::exported(&cx, &key).map(|key| output.key(key)).transpose()?;
     let response =

@@ -54,7 +54,7 @@ async fn respond(cx: &mut Context<'_>, request: &[u8]) -> Result<Raw> {
         answers.push((id, Answer { status, this_update, next_update }));
     }
     let signing = ca.sign(cx, ca.revocation_algorithm(), |signer| {
-        ocsp::unsigned_response(&answers, request.nonce, signer).internal()
+        signer.ocsp_response(&answers, request.nonce).internal()
     });
     match ca.key.for_anonymous(signing).await {
         Err(error) if error.code == ErrorCode::Unavailable => Ok(Raw::new(CONTENT_TYPE, TRY_LATER)),

@@ -158,7 +158,7 @@ async fn self_issued(mut cx: Context<'_>, body: SelfIssuedRequest) -> Result<Rep
     let mut template = CertificateTemplate::new(serial, subject, validity, public_key, extensions);
     template.other_extensions = others;
     let signed = ca
-        .sign(&mut cx, key_type.algorithm(), |signer| template.unsigned(signer).internal())
+        .sign(&mut cx, key_type.algorithm(), |signer| signer.certificate(template).internal())
         .await?;
     let response =
         CrossSigned { certificate: signed.to_pem(), issuing_ca: ca.issuer.own.pem.clone() };

@@ -170,9 +170,8 @@ impl<Entries> CrlRequest<Entries> {
             extensions,
         };
         let algorithm = ca.revocation_algorithm();
-        let der = ca
-            .sign(cx, algorithm, |signer| template.unsigned(entries, signer).field("CRL"))
-            .await?;
+        let der =
+            ca.sign(cx, algorithm, |signer| signer.crl(template, entries).field("CRL")).await?;
         Reply::new(&CrlResponse {
             crl: self.format.unwrap_or(Format::Pem).encode("X509 CRL", &der),
         })

@@ -159,8 +159,7 @@ pub fn respond(
 }
 
 /// Encodes a response for a signature that is made elsewhere.
-#[doc(hidden)]
-pub fn unsigned_response(
+pub(crate) fn unsigned_response(
     answers: &[(CertId, Answer)],
     nonce: Option<Extension>,
     signer: &Signatory<'_>,

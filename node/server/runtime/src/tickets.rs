@@ -68,6 +68,9 @@ pub mod internal {
     /// encryption with AES-256-GCM.
     pub const SHARED_SETTINGS: &str = "shared_settings";
 
+    /// The field of the response with the names of the cluster's members.
+    pub const MEMBERS: &str = "members";
+
     /// Like [`issue`](super::issue). With a key, the response also has [`SHARED_SETTINGS`].
     ///
     /// # Errors
@@ -161,6 +164,7 @@ impl Tickets {
                 }
                 Grant::JoinSettings(text) | Grant::KeyHolderSettings(text) => {
                     let mut data = json!({"settings": text});
+                    data[internal::MEMBERS] = self.member_names().into();
                     if let Some(key) = ticket.settings_key {
                         data[internal::SHARED_SETTINGS] = self.encrypted_settings(&key)?.into();
                     }
@@ -172,6 +176,12 @@ impl Tickets {
         let (grant, data) = outcome?;
         tracing::info!(grant, client = ?request.client, "a ticket was redeemed");
         Response::json(&data)
+    }
+
+    fn member_names(&self) -> Vec<String> {
+        let phase = self.base.phase();
+        let members = phase.running().map(|running| running.raft.status().members.clone());
+        members.into_iter().flatten().map(|view| view.member.name).collect()
     }
 
     fn claim(&self, body: &Body) -> Result<Ticket, Error> {

@@ -42,6 +42,9 @@ pub(crate) struct JoinSettings {
     /// `None` if the member or the code is of an earlier release.
     #[serde(skip)]
     pub(crate) shared: Option<SharedSettings>,
+    /// The members' names, which serve only for advice. Empty if the member is of an earlier release.
+    #[serde(skip)]
+    pub(crate) members: Vec<String>,
 }
 
 impl JoinCode {
@@ -58,6 +61,7 @@ impl JoinCode {
             seal: SealChoice::of(layout, config)?,
             ca: own_ca(config)?,
             shared: None,
+            members: Vec::new(),
         })?;
         let (key, nonce) = code.cipher();
         key.seal_in_place_append_tag(nonce, Aad::empty(), &mut settings)
@@ -94,6 +98,8 @@ impl JoinCode {
             if let Some(text) = response[tickets::internal::SHARED_SETTINGS].as_str() {
                 settings.shared = serde_json::from_slice(&self.decrypt_shared(text)?).ok();
             }
+            let members = response[tickets::internal::MEMBERS].clone();
+            settings.members = serde_json::from_value(members).unwrap_or_default();
             Some(settings)
         };
         decrypt().with_context(|| format!("{} is not the server that made the code", self.member))

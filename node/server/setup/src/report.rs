@@ -75,15 +75,24 @@ impl Report<'_> {
         ))?)
     }
 
-    pub(crate) fn joining(&self, settings: Option<&Adoption>) -> anyhow::Result<()> {
+    /// `members` has the cluster's present names, which include this node's if it is a replacement.
+    pub(crate) fn joining(
+        &self,
+        settings: Option<&Adoption>,
+        members: &[String],
+    ) -> anyhow::Result<()> {
         if self.format == Format::Json {
             return self.print_json(json!({"changed": true, "settings": settings}));
         }
+        let own_name = self.config.storage.node_name.as_str();
+        let advice = match members.iter().filter(|name| *name != own_name).count() {
+            1 => "A cluster of two nodes stops if either fails, so run at least three.\n",
+            _ => "",
+        };
         Ok(print(&format!(
             "\n{}\n{}\n\n{}\n\n\
              The node then joins; check that with `conclave operator members`. The other nodes\n\
-             must be able to connect to {}.\n\
-             A cluster of two nodes stops if either fails, so run at least three.\n",
+             must be able to connect to {}.\n{advice}",
             self.files(),
             self.seal_advice(),
             self.start(),

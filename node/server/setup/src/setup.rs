@@ -158,7 +158,7 @@ impl Setup {
         layout.create(CLAIM_FILE, &claim)?;
         let cluster = code.redeem(&hex::encode(claim))?;
         cluster.check_reachable()?;
-        let shared = cluster.shared.clone();
+        let (shared, members) = (cluster.shared.clone(), cluster.members.clone());
         let settings = self.node.ask(Terminal::new(!self.yes), layout, Some(cluster))?;
         let mut text = settings.render(layout);
         let adopt = |shared: SharedSettings| {
@@ -173,7 +173,7 @@ impl Setup {
             None => eprintln!("warning: {NONE_SENT}"),
         }
         warn(&config);
-        self.report(layout, &config).joining(adoption.as_ref())
+        self.report(layout, &config).joining(adoption.as_ref(), &members)
     }
 
     fn report<'a>(&self, layout: &'a Layout, config: &'a NodeConfig) -> Report<'a> {

@@ -19,14 +19,14 @@ fn one_server_grows_to_three_and_survives_the_loss_of_the_first() {
     let anna = first.accept(text(&printed["link"]));
     let elsewhere = format!("setup {join} --address node.example.org --listen 127.0.0.1");
     fails(second.conclaved(&elsewhere), "may not sign for");
-    second.set_up(&join);
+    assert!(warns_of_two_nodes(&second, &join));
     let _second = second.start();
     wait_for_ca(&second, &first);
     wait_for_voters(&anna, 2);
     fails(second.recover_admin("anna", &printed), &format!("which is 127.0.0.1-{}", first.port));
 
     fails(third.setup(&join), "the code has already been used");
-    third.set_up(&format!("--join {}", second.join_code()));
+    assert!(!warns_of_two_nodes(&third, &format!("--join {}", second.join_code())));
     assert_eq!(third.set_up("--admin eve")["changed"], false, "it must create no second cluster");
     let _third = third.start();
     wait_for_ca(&third, &first);
@@ -55,9 +55,16 @@ fn one_server_grows_to_three_and_survives_the_loss_of_the_first() {
     fs::remove_dir_all(first.path("data")).unwrap();
     fails(first.setup("--admin anna"), "conclaved add-node");
     fs::remove_file(first.path("conclave.hcl")).unwrap();
-    first.set_up(&format!("--join {}", third.join_code()));
+    assert!(!warns_of_two_nodes(&first, &format!("--join {}", third.join_code())));
     let _first = first.start();
     wait_for_ca(&first, &third);
+}
+
+/// Sets up a joining node, and returns whether setup asks for a third.
+fn warns_of_two_nodes(machine: &Machine, join: &str) -> bool {
+    let mut setup =
+        machine.conclaved(&format!("setup --address 127.0.0.1:{} {join}", machine.port));
+    run(&mut setup).contains("A cluster of two nodes")
 }
 
 #[test]

@@ -110,7 +110,7 @@ fn tests(path: &Path) -> anyhow::Result<Vec<Job>> {
     // One job, because clients share their directories and Maven's cache.
     let clients = Client::ALL.map(Client::name).join(" ");
     jobs.push(xtask("client libraries", &format!("clients {clients}"))?);
-    for page in docs::PAGES {
+    for page in docs::tested_pages(&step::root())? {
         jobs.push(xtask(&format!("examples in {page}"), &format!("docs {page}"))?);
     }
     Ok(jobs)

@@ -7,6 +7,7 @@
 trap 'cat machines/*.pid 2>/dev/null | xargs -r kill -9' EXIT
 export NO_COLOR=1
 mkdir machines
+MEMBERS=0 THRESHOLD=2
 
 # Enters the first cluster's shares in turn, and accepts every default.
 cat >answers.exp <<'EOF'
@@ -17,7 +18,7 @@ expect {
     -re {\[y/N\] $} { send "y\r"; exp_continue }
     -re {\[yes/no\] $} { send "yes\r"; exp_continue }
     -re {Token \(will be hidden\): $} { send "[exec tail -1 screen]\r"; exp_continue }
-    -re {(Key|Share[^\n]*|share) \(will be hidden\): $} {
+    -re {(Key|Share[^\n]*|share|share \d+ of \d+) \(will be hidden\): $} {
         set shares [split [exec cat shares]]
         send -- "[lindex $shares 0]\r"
         exec echo {*}[lrange $shares 1 end] [lindex $shares 0] > shares
@@ -31,7 +32,7 @@ expect {
 exit [lindex [wait] 3]
 EOF
 
-# Runs a command on a terminal, unless it is part of a pipe. LINK, TOKEN and CODE stand for what
+# Runs a command on a terminal, unless it is part of a pipe. Placeholders such as LINK stand for what
 # an earlier command printed.
 typed() {
     local argument arguments=()
@@ -40,6 +41,11 @@ typed() {
             LINK) argument=$(grep -o "https://[^ ']*/invitation[^ ']*" screen | tail -1) ;;
             TOKEN) argument=$(tail -1 screen) ;;
             CODE) argument=$(grep -oP -- "--join '\K[^']*" screen | tail -1) ;;
+            *=TOKEN) argument=${argument%=*}=$(grep -o '^eyJ.*' screen | tail -1) ;;
+            *=NONCE) argument=${argument%=*}=$(shown Nonce) ;;
+            *=VERIFICATION_NONCE) argument=${argument%=*}=$(shown 'Verification nonce') ;;
+            *=ENCODED) argument=${argument%=*}=$(shown 'Encoded Token') ;;
+            *=PASSWORD) argument=${argument%=*}=$(shown OTP) ;;
         esac
         arguments+=("$argument")
     done
@@ -51,6 +57,24 @@ typed() {
 }
 conclave() { typed conclave "$@"; }
 
+# Prints the last value that was shown with this label.
+shown() { grep -oP "^$1:? +\K\S+$" screen | tail -1; }
+
+# Runs a line that ends in `# once per share`, once for each share holder.
+per_share() {
+    local count
+    for ((count = 0; count < THRESHOLD; count++)); do "$@"; done
+    keep_shares
+}
+
+# If commands have shown new shares since the last call, hands them to their holders.
+keep_shares() {
+    local pattern='^(Unseal |Recovery )?Key [0-9]+: +'
+    grep -Eq "$pattern" screen || return 0
+    sed -En "s/$pattern//p" screen >shares
+    sed -Ei "/$pattern/d" screen
+}
+
 package_paths() {
     local machine="$HOME/machines/conclave-[0-9]"
     sed -e "s,$machine/data,/var/lib/conclave,g; s,$machine/backups,/var/backups/conclave,g" \
@@ -61,6 +85,7 @@ ssh() { MACHINE=$1 "${@:2}"; }
 
 sudo() {
     local directory=$HOME/machines/${MACHINE:?the block names no machine}
+    [[ $1 != --preserve-env=* ]] || shift
     [[ $1 != -u ]] || shift 2
     mkdir -p "$directory"
     set -- "${@//\/etc\/conclave/$directory}"
@@ -72,6 +97,7 @@ sudo() {
         'systemctl restart conclave') stop "$directory" TERM && start "$directory" ;;
         'conclaved setup'* | 'conclaved add-node'* | 'conclaved recover-admin'*) typed "$@" --dir "$directory" ;;
         'install -m 640 -g conclave '*) install -m 640 "${@:6}" ;;
+        'install -m 600 -o conclave '*) install -m 600 "${@:6}" ;;
         *) typed "$@" ;;
     esac
 }
@@ -96,26 +122,14 @@ stop() {
 
 port() { echo $((PORT + 2 * ${1##*-})); }
 
-# Runs `block`, and checks for the expected lines of the example with this number, in order.
-prints() {
-    local expected line
-    block >"$1.out" 2>&1 || true
-    while read -ra expected; do
-        while :; do
-            read -ra line <&3 || return
-            # shellcheck disable=SC2053 # It is a pattern.
-            [[ ${line[*]} != ${expected[*]//.../*} ]] || break
-        done
-    done <"$1.expected" 3<"$1.out"
-}
-
 # The rest is for a page's `run:` comments, which cause the loss.
 
 # Sets up a cluster with the administrator anna and the secret `secret/canary`. Each argument is a
-# node's number, and after a colon any lines for its `storage` block.
+# node's number, and after a colon any lines for its `storage` block. A second call adds nodes.
 cluster() {
-    local node number directory count=0 join=(--admin anna --safeguards)
+    local node number directory join=(--admin anna --safeguards)
     for node; do
+        ((MEMBERS == 0)) || join=(--join "$(conclaved add-node --dir machines/conclave-1 | cut -sd "'" -f 2)")
         number=${node%%:*} directory=$HOME/machines/conclave-${node%%:*}
         conclaved setup --dir "$directory" --address "127.0.0.1:$(port "$number")" "${join[@]}" >setup.txt
         [[ $node != *:* ]] || sed -i "s/^  node_id .*/&\n${node#*:}/" "$directory/conclave.hcl"
@@ -127,22 +141,67 @@ cluster() {
             conclave login LINK
             conclave kv put secret/canary value=hello
         fi
-        eventually is_healthy $((++count))
-        join=(--join "$(conclaved add-node --dir machines/conclave-1 | cut -sd "'" -f 2)")
+        eventually is_healthy $((++MEMBERS))
     done
 }
+
+# blank NUMBER [HCL [STORAGE_LINES]]: writes the configuration of a node that is set up by hand.
+blank() {
+    local directory=$HOME/machines/conclave-$1 api
+    api=$(port "$1")
+    [[ -f blank.crt ]] || openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=blank \
+        -addext subjectAltName=IP:127.0.0.1 -addext basicConstraints=CA:FALSE -keyout blank.key -out blank.crt
+    mkdir -p "$directory"
+    cat >"$directory/conclave.hcl" <<EOF
+api_addr     = "https://127.0.0.1:$api"
+cluster_addr = "127.0.0.1:$((api + 1))"
+listener "tcp" {
+  address       = "127.0.0.1:$api"
+  tls_cert_file = "$HOME/blank.crt"
+  tls_key_file  = "$HOME/blank.key"
+}
+storage "raft" {
+  path    = "$directory/data"
+  node_id = "127.0.0.1-$api"
+  ${3:-}
+}
+${2:-}
+EOF
+}
+
+# Starts a node from `blank`, with the same arguments, and points the CLI at it.
+start_blank() {
+    blank "$@"
+    restart "$1"
+    point_at "$1"
+}
+
+# Points the CLI at a machine, and makes it trust all of them.
+point_at() {
+    CONCLAVE_ADDR=https://127.0.0.1:$(port "$1")
+    cat blank.crt machines/*/data/tls/api-ca.crt >trusted.crt 2>/dev/null || true
+    export CONCLAVE_ADDR CONCLAVE_CACERT=$HOME/trusted.crt
+}
+
+# Prints a static seal's block for a key in the operator's directory.
+static_seal() { echo "seal \"static\" { key_file = \"$HOME/$1\" }"; }
+
+# Uses the root token that was shown last, once its cluster serves.
+use_root_token() {
+    CONCLAVE_TOKEN=$(shown '(Initial )?Root Token')
+    export CONCLAVE_TOKEN
+    eventually command conclave token lookup
+}
+
+restart() { MACHINE=conclave-$1 sudo systemctl restart conclave; }
+
+is_sealed() { [[ $(command conclave status -format=json | jq .sealed) == true ]]; }
+
+can_promote() { command conclave operator region promote -region="$1" -dry-run; }
 
 is_healthy() {
     command conclave operator raft autopilot state -format=json |
-        jq -e ".healthy and ([.servers[] | select(.ready and .role != \"learner\")] | length) == $1"
-}
-
-eventually() {
-    local deadline=$((SECONDS + 60))
-    until "$@"; do
-        ((SECONDS < deadline)) || return
-        sleep 0.2
-    done
+        jq -e ".healthy and ([.servers[] | select(.ready and .role != \"learner\" or .role == \"tiebreaker\")] | length) == $1"
 }
 
 # Copies what an operator keeps elsewhere: the seal key, and the backups with a new one.

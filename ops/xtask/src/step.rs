@@ -91,8 +91,18 @@ pub(crate) fn built_folder() -> anyhow::Result<PathBuf> {
 /// # Errors
 /// The cluster does not start.
 pub(crate) fn cluster(conclaved: Command, nodes: u8, directory: &Path) -> anyhow::Result<Cluster> {
-    let config = directory.join("timeouts.hcl");
-    std::fs::write(&config, Cluster::STABLE_LEADER)?;
+    cluster_with(conclaved, nodes, directory, "")
+}
+
+/// Like [`cluster`], with more configuration for each node.
+pub(crate) fn cluster_with(
+    conclaved: Command,
+    nodes: u8,
+    directory: &Path,
+    hcl: &str,
+) -> anyhow::Result<Cluster> {
+    let config = directory.join("extra.hcl");
+    std::fs::write(&config, [Cluster::STABLE_LEADER, hcl].concat())?;
     let flags = ["--nodes", &nodes.to_string(), "--config", &config.to_string_lossy()];
     Ok(Cluster::launch(conclaved, &flags, directory)?)
 }

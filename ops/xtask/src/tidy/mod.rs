@@ -1,6 +1,6 @@
 //! Rules that the compiler does not enforce: public items, imports, file sizes, dependencies and
 //! their licences, comparisons of secrets, deprecated items, behavior that depends on strings,
-//! terminology, and the paths, links, topics, commands and limits in the manual.
+//! terminology, and the paths, links, topics, commands, examples and limits in the manual.
 
 mod api;
 mod architecture;
@@ -24,7 +24,7 @@ use std::path::Path;
 use anyhow::{Context, bail};
 use serde_json::Value;
 
-use crate::step;
+use crate::{docs, step};
 pub(crate) use api::check_release;
 pub(crate) use files::without_tests;
 
@@ -50,6 +50,7 @@ pub(crate) fn run() -> anyhow::Result<()> {
     words::check(&step::root(), &mut breaches)?;
     architecture::check(&step::root(), &metadata, &mut breaches)?;
     commands::check(&step::root(), &mut breaches)?;
+    docs::check(&step::root(), &mut breaches)?;
     limits::check(&step::root(), &mut breaches)?;
     links::check(&step::root(), &mut breaches)?;
     topics::check(&step::root(), &mut breaches)?;

@@ -14,6 +14,8 @@ use crate::device::{Call, Device, DeviceKey, Fault};
 /// device that hangs therefore occupies one of the node's requests, and its return is still noticed.
 pub struct Link {
     name: String,
+    /// The end of each error that is not the request's fault.
+    origin: String,
     pub(crate) device: Arc<dyn Device>,
     ports: Ports,
     health: Mutex<Health>,
@@ -30,7 +32,20 @@ struct Health {
 impl Link {
     /// Contacts nothing yet. `name` is the key's name in the registry, for errors.
     pub fn new(name: &str, device: Arc<dyn Device>, ports: Ports) -> Self {
-        Self { name: name.to_owned(), device, ports, health: Mutex::default() }
+        Self {
+            name: name.to_owned(),
+            origin: String::new(),
+            device,
+            ports,
+            health: Mutex::default(),
+        }
+    }
+
+    /// Names this node in its errors. A follower forwards writes, so a caller cannot know which node
+    /// has called the device.
+    #[must_use]
+    pub fn on_node(self, address: &str) -> Self {
+        Self { origin: format!(" (on the node at {address})"), ..self }
     }
 
     /// Why the last call failed, if it did so because of the device.
@@ -56,11 +71,13 @@ impl Link {
 
     /// The error for a caller, which names the key and the cause.
     pub fn error(&self, fault: &Fault) -> EngineError {
-        let code = match fault {
-            Fault::Unsupported(_) => ErrorCode::InvalidRequest,
-            Fault::Unavailable(_) | Fault::WrongPin | Fault::Swapped => ErrorCode::Unavailable,
+        let (code, origin) = match fault {
+            Fault::Unsupported(_) => (ErrorCode::InvalidRequest, ""),
+            Fault::Unavailable(_) | Fault::WrongPin | Fault::Swapped => {
+                (ErrorCode::Unavailable, &*self.origin)
+            }
         };
-        EngineError::new(code, format!("managed key {:?}: {fault}", self.name))
+        EngineError::new(code, format!("managed key {:?}: {fault}{origin}", self.name))
     }
 
     pub(crate) async fn call<T>(&self, call: Call<'_, T>) -> Result<T, Fault> {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use conclave_base::EngineError;
 use conclave_x509::{Algorithm, Hash, KeyType, PublicKey};
 use futures::FutureExt;
+use futures::future::try_join;
 
 use crate::binding::Binding;
 use crate::device::{Data, DeviceKey, Fault, Plaintext};
@@ -118,7 +119,8 @@ impl ManagedKey {
         self.link.call(signing.boxed()).await.map_err(|fault| self.link.error(&fault))
     }
 
-    /// Encrypts, after checking that a symmetric key is still the pinned one.
+    /// Encrypts. For a symmetric key, it checks that the key is still the pinned one, and that the
+    /// ciphertext decrypts. An RSA key encrypts on this node.
     ///
     /// # Errors
     /// The key cannot encrypt this, the device fails, or it has another key.
@@ -130,8 +132,16 @@ impl ManagedKey {
         self.require(Usage::Encrypt)?;
         self.check_cipher()?;
         let encrypting = async move {
-            self.check_value().await?;
-            self.link.device.encrypt(&self.pinned, plaintext, associated_data).await
+            let (device, key) = (&self.link.device, &self.pinned);
+            let encrypting = device.encrypt(key, plaintext, associated_data);
+            let ((), ciphertext) = try_join(self.check_value(), encrypting).await?;
+            if key.public_key.is_none() {
+                let decrypted = device.decrypt(key, &ciphertext, associated_data).await?;
+                if !decrypted.is_some_and(|decrypted| *decrypted == plaintext) {
+                    return Err(Fault::Unavailable(BAD_CIPHERTEXT.into()));
+                }
+            }
+            Ok(ciphertext)
         };
         self.link.call(encrypting.boxed()).await.map_err(|fault| self.link.error(&fault))
     }
@@ -220,5 +230,6 @@ impl ManagedKey {
 const CHECK_TEXT: &[u8] = b"conclave managed key";
 const UNSUPPORTED: &str =
     "the key must be RSA with 2048 to 8192 bits, P-256, P-384, P-521, Ed25519 or symmetric";
+const BAD_CIPHERTEXT: &str = "the device does not decrypt the ciphertext that it has returned";
 const BAD_SIGNATURE: &str = "the device's signature does not match the pinned public key; check \
     whether the key was replaced on the device";

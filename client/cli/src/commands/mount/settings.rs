@@ -32,6 +32,9 @@ pub(super) struct Settings {
     /// Response header that the mount may set; can be repeated
     #[arg(long, value_name = "HEADER")]
     allowed_response_headers: Vec<String>,
+    /// Name or UUID of a managed key that the mount may use; can be repeated
+    #[arg(long, value_name = "KEY", value_delimiter = ',')]
+    allowed_managed_keys: Vec<String>,
     /// Token type of an auth method: default-service, default-batch, service or batch
     #[arg(long, value_name = "TYPE")]
     token_type: Option<String>,
@@ -65,6 +68,7 @@ impl Settings {
             ("audit_non_hmac_response_keys", &self.audit_non_hmac_response_keys),
             ("passthrough_request_headers", &self.passthrough_request_headers),
             ("allowed_response_headers", &self.allowed_response_headers),
+            ("allowed_managed_keys", &self.allowed_managed_keys),
         ];
         let given = |text: &Option<String>| text.as_deref().map(Value::from);
         let named = |list: &Vec<String>| (!list.is_empty()).then(|| Value::from(list.clone()));

@@ -9,11 +9,14 @@
 //! A CRL can exceed a log entry, so a job stores it part by part in the slot that is not in use, and
 //! switches slots with the last part. A new leader lacks the signed bytes, and starts again.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
+use conclave_mount::internal::managed_keys::{ManagedKey, SigningKey};
 use conclave_mount::{Context, EngineError};
 use conclave_x509::Hash;
+use futures::future::join_all;
 use prost::Message;
 
 use super::State;
@@ -166,6 +169,25 @@ pub(crate) fn wanted(cx: &mut Context<'_>) -> Result<Vec<Wanted>> {
         }
     }
     Ok(wanted)
+}
+
+/// Warns if a key is known to be away, so that its CRL stays as it is.
+pub(crate) fn outage_warning(cx: &mut Context<'_>) -> Result<Option<String>> {
+    if !cx.storage().contains(DUE)? {
+        return Ok(None);
+    }
+    let away = wanted(cx)?.into_iter().filter(|it| it.is_away);
+    let names = BTreeSet::from_iter(away.filter_map(|it| Some(it.ca.key.binding()?.name.clone())));
+    let text = "the last signed CRL is served until these managed keys are available again";
+    Ok((!names.is_empty()).then(|| format!("{text}: {}", Vec::from_iter(names).join(", "))))
+}
+
+/// Asks each device for its key, so that [`outage_warning`] is current.
+pub(crate) async fn probe(cx: &mut Context<'_>) -> Result<()> {
+    let full = wanted(cx)?.into_iter().filter(|it| it.kind() == Kind::Full);
+    let keys = Vec::from_iter(full.filter_map(|it| it.ca.key.open(cx).ok()));
+    join_all(keys.iter().filter_map(SigningKey::as_managed).map(ManagedKey::probe)).await;
+    Ok(())
 }
 
 /// Stores the next part of `crl`, and schedules the job. Returns false if it is stored already.

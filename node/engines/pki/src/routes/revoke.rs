@@ -13,7 +13,7 @@ use zeroize::Zeroizing;
 use crate::catalog::Catalog;
 use crate::crl::{self, published};
 use crate::error::{Cause, Result, ensure, invalid};
-use crate::fields::{erasure_time, given, warning};
+use crate::fields::{erasure_time, given, rfc3339, warning};
 use crate::store::{Stored, revocations};
 
 pub(crate) fn routes() -> impl IntoIterator<Item = Endpoint> {
@@ -92,6 +92,7 @@ fn respond(cx: &mut Context<'_>, body: &Target, target: &Stored) -> Result<Respo
     let unused = |text| pem::unused("certificate", text, "CERTIFICATE", 1);
     response.warnings.extend(given(&body.certificate).and_then(unused));
     response.warnings.extend(crl::excess_after(cx, &target.certificate.serial)?);
+    response.warnings.extend(published::outage_warning(cx)?);
     Ok(response)
 }
 
@@ -124,8 +125,10 @@ pub(crate) fn serial_of(lease: &Lease) -> Credential {
 }
 
 async fn rotate(mut cx: Context<'_>) -> Result<Response> {
+    published::probe(&mut cx).await?;
     crl::rotate(&mut cx)?;
-    rotated(cx).await
+    let warnings = Vec::from_iter(published::outage_warning(&mut cx)?);
+    Ok(Response { warnings, ..rotated(cx).await? })
 }
 
 async fn rotated(_: Context<'_>) -> Result<Response> {
@@ -148,6 +151,8 @@ struct StoredCrl {
     is_delta: bool,
     /// When the stored CRL expires, in Unix seconds; 0 if none is stored.
     next_update: u64,
+    /// The same in RFC 3339; empty if none is stored.
+    next_update_rfc3339: String,
     /// False if the responding node cannot use the key.
     is_key_available: bool,
 }
@@ -159,6 +164,7 @@ fn status(mut cx: Context<'_>) -> Result<Json<Status>> {
         managed_key_name: crl.ca.key.binding().map(|key| key.name.clone()).unwrap_or_default(),
         is_delta: crl.kind() == crl::Kind::Delta,
         next_update: crl.next_update().unwrap_or(0),
+        next_update_rfc3339: crl.next_update().map(rfc3339).unwrap_or_default(),
         is_key_available: !crl.is_away,
     });
     let error =

@@ -179,7 +179,11 @@ fn while_the_device_is_away_revocations_are_recorded_and_the_last_crl_is_served(
         (error.code, &*error.message),
         (ErrorCode::Unavailable, "managed key \"hsm\": the token is removed")
     );
-    pki.revoke(&second);
+    pki.warns(
+        "revoke",
+        json!({"serial_number": second.serial.to_string()}),
+        "available again: hsm",
+    );
     // The second wait passes the rotation of the CRL.
     for seconds in [HOUR, 3 * DAY] {
         assert!(!block_on(pki.0.advance(Duration::from_secs(seconds))).is_empty());
@@ -201,6 +205,18 @@ fn while_the_device_is_away_revocations_are_recorded_and_the_last_crl_is_served(
     let (calls, crl) = (device.calls(), pki.crl("crl"));
     assert!(lists(&crl, &first) && lists(&crl, &second) && crl.is_signed_by(&root));
     assert_eq!(device.calls(), calls, "a stored CRL needs no signature");
+}
+
+#[test]
+fn a_rotation_checks_the_device() {
+    let device = p256();
+    let (mut pki, _) = mount(&device);
+    let mut rotate =
+        || block_on(pki.0.respond(Operation::Read, "crl/rotate", &Value::Null)).unwrap().warnings;
+    remove(&device);
+    assert!(rotate()[0].contains("the last signed CRL is served"));
+    device.set(Presence::Present);
+    assert!(rotate().is_empty());
 }
 
 #[test]

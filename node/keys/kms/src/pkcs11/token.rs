@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use cryptoki::context::{CInitializeArgs, CInitializeFlags, Pkcs11};
 use cryptoki::error::{Error, RvError};
 use cryptoki::session::{Session, UserType};
-use cryptoki::slot::Slot;
+use cryptoki::slot::{Slot, TokenInfo};
 use cryptoki::types::AuthPin;
 use futures::channel::oneshot;
 
@@ -115,8 +115,13 @@ pub(super) fn find_slots(
     let slots = library.get_slots_with_token().map_err(describe)?;
     let matching = Vec::from_iter(slots.iter().copied().filter(matches));
     Some(matching).filter(|matching| !matching.is_empty()).ok_or_else(|| {
-        let ids: Vec<_> = slots.iter().take(SLOTS_SHOWN_MAX).map(Slot::id).collect();
-        format!("no token matches `slot` and `token_label`; the slots with a token are {ids:?}")
+        let tokens = slots.iter().filter_map(|slot| {
+            let info = library.get_token_info(*slot).ok().filter(TokenInfo::token_initialized)?;
+            Some(format!("{:?} in slot {}", info.label(), slot.id()))
+        });
+        let tokens = Vec::from_iter(tokens.take(SLOTS_SHOWN_MAX)).join(", ");
+        let tokens = if tokens.is_empty() { "none" } else { &tokens };
+        format!("no token matches `slot` and `token_label`; the library has {tokens}")
     })
 }
 

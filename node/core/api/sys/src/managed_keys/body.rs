@@ -36,9 +36,9 @@ struct Field {
 #[derive(Clone, Copy, PartialEq)]
 enum Form {
     Text,
-    /// Stored in decimal.
+    /// Decimal, or hexadecimal after `0x`. It is stored as written, because Terraform compares that.
     Number,
-    /// Stored as `true`, or not at all.
+    /// Stored as `true` or `false`.
     Flag,
     /// Text that is never returned.
     Secret,
@@ -55,6 +55,9 @@ macro_rules! body {
             allow_generate_key: Option<Boolean>,
             /// Let every mount of the namespace use the key, whatever its `allowed_managed_keys`.
             any_mount: Option<Boolean>,
+            /// The paths or accessors of the only mounts that may use the key. It overrides `any_mount`
+            /// and the mounts' `allowed_managed_keys`.
+            allowed_mounts: Option<StringList>,
             /// Any of `sign`, `verify`, `encrypt` and `decrypt`. Defaults to all that the key can do.
             usages: Option<StringList>,
             /// Causes a warning: no key on a device is ever replaced.
@@ -207,6 +210,14 @@ impl Body {
         ] {
             *slot = flag.map_or(*slot, |Boolean(flag)| flag);
         }
+        if let Some(StringList(mounts)) = self.allowed_mounts {
+            if mounts.iter().map(String::len).sum::<usize>() > FIELD_BYTES_MAX {
+                return Err(Error::invalid(format!(
+                    "'allowed_mounts' exceeds {FIELD_BYTES_MAX} bytes"
+                )));
+            }
+            record.allowed_mounts = mounts;
+        }
         if let Some(StringList(usages)) = self.usages {
             record.usages = usages.iter().map(|usage| usage.to_lowercase()).collect();
             warnings.extend(check_usages(&record.usages)?);
@@ -222,42 +233,49 @@ impl Body {
 
 impl Field {
     /// `None` if the value leaves the field unset.
-    fn stored_form(&self, value: String) -> Result<Option<String>, Error> {
+    fn stored_form(&self, mut value: String) -> Result<Option<String>, Error> {
         let invalid = |form: &str| Error::invalid(format!("'{}' must be {form}", self.name));
         if value.len() > FIELD_BYTES_MAX {
             return Err(invalid(&format!("at most {FIELD_BYTES_MAX} bytes long")));
         }
         Ok(match self.form {
             _ if value.is_empty() => None,
-            // Spaces can be part of a PIN.
-            Form::Secret => Some(value),
+            // Spaces can be part of a PIN, but the line break that ends its file is not.
+            Form::Secret => {
+                value.truncate(value.trim_end_matches(['\r', '\n']).len());
+                Some(value).filter(|secret| !secret.is_empty())
+            }
             Form::Text => Some(value.trim().to_owned()).filter(|text| !text.is_empty()),
             Form::Flag => {
-                parse_bool(&value).ok_or_else(|| invalid("true or false"))?.then(|| "true".into())
+                Some(parse_bool(&value).ok_or_else(|| invalid("true or false"))?.to_string())
             }
             Form::Number => {
                 let text = value.trim().to_ascii_lowercase();
                 let (digits, radix) = text.strip_prefix("0x").map_or((&*text, 10), |hex| (hex, 16));
                 let number = u64::from_str_radix(digits, radix);
-                let number = number.map_err(|_| invalid("a number, in decimal or after 0x"))?;
-                // A read shows 0 for a missing number, but there is a slot 0.
-                (number > 0 || self.name == "slot").then(|| number.to_string())
+                number.map_err(|_| invalid("a number, in decimal or after 0x"))?;
+                Some(value.trim().to_owned())
             }
         })
     }
 }
 
-/// Refuses to send a stored credential to a new address, where the caller could read it.
+/// Refuses to send a stored credential to a new address, where the caller could read it. Until the key
+/// is pinned, any other field could also turn the credential on another key.
 fn check_destination(before: &KeyRecord, after: &KeyRecord, resent: &[&str]) -> Result<(), Error> {
-    let changed = DESTINATION_FIELDS
-        .iter()
-        .find(|name| before.fields.get(**name) != after.fields.get(**name));
+    let guarded = FIELDS.iter().filter(|field| {
+        field.form != Form::Secret
+            && (before.pin.is_none() || DESTINATION_FIELDS.contains(&field.name))
+    });
+    let changed = guarded
+        .map(|field| field.name)
+        .find(|name| before.fields.get(*name) != after.fields.get(*name));
     let kept = SECRET_FIELDS
         .iter()
         .find(|name| before.fields.contains_key(**name) && !resent.contains(name));
     match changed.zip(kept) {
         Some((changed, kept)) => Err(Error::invalid(format!(
-            "changing '{changed}' would send the stored '{kept}' elsewhere; write '{kept}' again too"
+            "changing '{changed}' would use the stored '{kept}' elsewhere; write '{kept}' again too"
         ))),
         None => Ok(()),
     }
@@ -276,7 +294,7 @@ fn check_usages(usages: &[String]) -> Result<Option<String>, Error> {
     let mut unused = Vec::new();
     for usage in usages {
         match usage.as_str() {
-            "sign" | "verify" | "encrypt" | "decrypt" => {}
+            known if USAGES.contains(&known) => {}
             "wrap" | "unwrap" | "generate_random" | "mac" => unused.push(usage.as_str()),
             _ => return Err(Error::invalid("'usages' may have sign, verify, encrypt and decrypt")),
         }
@@ -284,19 +302,26 @@ fn check_usages(usages: &[String]) -> Result<Option<String>, Error> {
     Ok((!unused.is_empty()).then(|| format!("no route has these usages: {}", unused.join(", "))))
 }
 
+/// The settings as `name=value`, without secrets and certificates.
+pub(super) fn public_settings(record: &KeyRecord) -> String {
+    let is_shown = |(name, value): &(&String, &String)| {
+        !SECRET_FIELDS.contains(&name.as_str()) && !value.contains('\n')
+    };
+    let own =
+        record.fields.iter().filter(is_shown).map(|(name, value)| format!("{name}={value:.200}"));
+    let lists = [("allowed_mounts", &record.allowed_mounts), ("usages", &record.usages)];
+    let lists = lists.into_iter().filter(|(_, list)| !list.is_empty());
+    let lists = lists.map(|(name, list)| format!("{name}={:.200}", list.join(",")));
+    Vec::from_iter(own.chain(lists).chain([format!("any_mount={}", record.any_mount)])).join(" ")
+}
+
 /// The response to a read. `fault` is that of this node's last call to the device.
 pub(super) fn view(record: &KeyRecord, fault: Option<Fault>) -> Value {
     let mut view = Map::new();
     for field in FIELDS.iter().filter(|field| field.kinds.contains(&&*record.kind)) {
         let stored = record.fields.get(field.name);
-        let value = match (field.form, stored) {
-            (Form::Flag, _) => stored.is_some().into(),
-            (Form::Number, Some(text)) => text.parse::<u64>().ok().into(),
-            (Form::Number, None) if field.name != "slot" => 0.into(),
-            (Form::Secret, Some(_)) => REDACTED.into(),
-            _ => stored.cloned().unwrap_or_default().into(),
-        };
-        view.insert(field.name.into(), value);
+        let shown = stored.map(|text| if field.form == Form::Secret { REDACTED } else { text });
+        view.insert(field.name.into(), shown.unwrap_or_default().into());
     }
     let pin = record.pin.as_ref();
     let der = pin.map(|pin| &pin.binding.public_key).filter(|der| !der.is_empty());
@@ -311,7 +336,8 @@ pub(super) fn view(record: &KeyRecord, fault: Option<Fault>) -> Value {
         ("UUID", json!(record.id)),
         ("name", json!(record.name)),
         ("type", json!(record.kind)),
-        ("usages", json!(record.usages)),
+        ("usages", if record.usages.is_empty() { json!(USAGES) } else { json!(record.usages) }),
+        ("allowed_mounts", json!(record.allowed_mounts)),
         ("any_mount", json!(record.any_mount)),
         ("allow_generate_key", json!(record.allow_generate_key)),
         ("allow_replace_key", json!(record.allow_replace_key)),
@@ -331,8 +357,14 @@ const GCP: &str = "gcpckms";
 const PKCS11: &str = "pkcs11";
 const TRANSIT: &str = "transit";
 
+const USAGES: [&str; 4] = ["sign", "verify", "encrypt", "decrypt"];
+
 /// The fields that decide who receives a credential.
-const DESTINATION_FIELDS: [&str; 9] = [
+const DESTINATION_FIELDS: [&str; 13] = [
+    "mount_path",
+    "namespace",
+    "slot",
+    "token_label",
     "address",
     "endpoint",
     "environment",

@@ -7,12 +7,13 @@ use std::time::Duration;
 use conclave_barrier::{NamespaceId, Transaction};
 use conclave_kernel::internal::attachment;
 use conclave_kernel::pause::Pause;
-use conclave_kernel::{Error, Kernel};
+use conclave_kernel::{Error, ErrorCode, Kernel};
 use conclave_mount::internal::managed_keys::{
     Binding, DeviceSettings, Devices, Fault, Link, ManagedKey,
 };
 use futures::FutureExt;
 
+use super::network::PerCall;
 use super::record::{KeyRecord, Pin};
 
 /// A key that this node's last call did not reach.
@@ -59,6 +60,8 @@ struct Entry {
     /// Set once the probe has seen the key pinned.
     probed: Option<ManagedKey>,
     probed_at: Option<Duration>,
+    /// Whether the log's last line about it reports a fault.
+    is_logged: bool,
 }
 
 /// Gives the kernel the kinds of devices that its node can use.
@@ -75,7 +78,10 @@ pub(super) fn link(
     refuse_calls(tx, record)?;
     let links = attachment::<Links>(kernel);
     let link = links.lock().entry(kernel, &links, tx.namespace(), record).link.clone();
-    link.map_err(|cause| Error::new(conclave_kernel::ErrorCode::Unavailable, named(record, &cause)))
+    link.map_err(|cause| {
+        let cause = format!("{cause} (on the node at {})", kernel.operator.api_addr());
+        Error::new(ErrorCode::Unavailable, named(record, &cause))
+    })
 }
 
 /// A client of its own, for a record that is being written.
@@ -131,6 +137,7 @@ pub fn probe(kernel: &Kernel) {
         links.lock().refresh(kernel, &links, namespace, &records);
     }
     let mut state = links.lock();
+    state.entries.values_mut().filter(|entry| entry.link.is_ok()).for_each(Entry::log_change);
     let mut due = Vec::from_iter(state.entries.values_mut().filter(|entry| entry.is_due(now)));
     due.sort_by_key(|entry| entry.probed_at);
     for entry in due.into_iter().take(PROBES_MAX) {
@@ -181,17 +188,18 @@ impl Links {
             // Only the root namespace may have an empty path: it may use the node's credentials.
             id => table.path_of(id).ok_or("its namespace is not known on this node yet")?,
         };
-        let network = &kernel.engines.network;
+        let node = kernel.engines.network.clone();
         let device = devices.open(&DeviceSettings {
             kind: &record.kind,
             name: &record.name,
             fields: &record.fields,
             namespace_id: namespace.0,
             namespace_path,
-            network: network.for_namespace(namespace_path).unwrap_or_else(|| network.clone()),
+            network: Arc::new(PerCall { node, namespace_path: namespace_path.into() }),
             ports: kernel.ports.clone(),
         })?;
-        Ok(Arc::new(Link::new(&record.name, device, kernel.ports.clone())))
+        let link = Link::new(&record.name, device, kernel.ports.clone());
+        Ok(Arc::new(link.on_node(&kernel.operator.api_addr())))
     }
 
     /// The root namespace, those with a client, and the next few others.
@@ -232,6 +240,7 @@ impl State {
             link: links.open(kernel, namespace, record),
             probed: None,
             probed_at: None,
+            is_logged: false,
         };
         let entry = self.entries.entry((namespace, record.name.clone()));
         let renew = |old: &mut Entry| {
@@ -267,6 +276,21 @@ impl Entry {
         match &self.link {
             Ok(link) => link.outage(),
             Err(cause) => Some(Fault::Unavailable(cause.clone())),
+        }
+    }
+
+    /// The log has no names or causes, which belong to the tenant.
+    fn log_change(&mut self) {
+        let (id, kind, fault) = (&self.id, &self.kind, self.fault());
+        match (std::mem::replace(&mut self.is_logged, fault.is_some()), fault) {
+            (false, Some(Fault::Swapped)) => {
+                tracing::error!(id, kind, "a managed key was replaced on its device")
+            }
+            (false, Some(_)) => {
+                tracing::warn!(id, kind, "a managed key is unreachable; see `conclave doctor`")
+            }
+            (true, None) => tracing::info!(id, kind, "a managed key is reachable again"),
+            _ => {}
         }
     }
 

@@ -13,10 +13,11 @@ mod recovery;
 mod registry;
 
 mod links;
+mod network;
 mod record;
 
 pub use links::{Unreachable, probe, set_devices, unreachable};
-pub(crate) use record::KeyRecord;
-pub(crate) use recovery::{DIRECTORY, report_lost};
+pub(crate) use record::{DIRECTORY, KeyRecord};
+pub(crate) use recovery::{report_lost, report_lost_allowances};
 pub use registry::Registry;
 pub(crate) use routes::routes;

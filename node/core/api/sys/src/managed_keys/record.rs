@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use conclave_barrier::Transaction;
+use conclave_barrier::{MountId, Path, Transaction};
 use conclave_kernel::errors::from_barrier;
 use conclave_kernel::{Error, rows};
 use conclave_mount::internal::managed_keys::{Binding, DeviceKey, Usage};
@@ -41,6 +41,9 @@ pub(crate) struct KeyRecord {
     /// Absent until the device has responded.
     #[prost(message, optional, tag = "11")]
     pub(super) pin: Option<Pin>,
+    /// Paths or accessors. If there are any, they alone decide which mounts may use it.
+    #[prost(string, repeated, tag = "12")]
+    pub(super) allowed_mounts: Vec<String>,
 }
 
 /// What identifies the key on its device. Tags are never reused.
@@ -60,11 +63,11 @@ impl KeyRecord {
         if !is_name(name) {
             return Ok(None);
         }
-        rows::read(tx, &rows::managed_key(name))
+        rows::read(tx, &row(Some(name)))
     }
 
     pub(super) fn names(tx: &mut Transaction) -> Result<Vec<String>, Error> {
-        Ok(tx.list(&rows::managed_key(""), None, usize::MAX).map_err(from_barrier)?.names)
+        Ok(tx.list(&row(None), None, usize::MAX).map_err(from_barrier)?.names)
     }
 
     /// The keys of the transaction's namespace, by name.
@@ -73,7 +76,11 @@ impl KeyRecord {
     }
 
     pub(super) fn store(&self, tx: &mut Transaction) -> Result<(), Error> {
-        rows::write(tx, &rows::managed_key(&self.name), self)
+        rows::write(tx, &row(Some(&self.name)), self)
+    }
+
+    pub(super) fn delete(&self, tx: &mut Transaction) -> Result<(), Error> {
+        tx.delete(&row(Some(&self.name))).map_err(from_barrier)
     }
 
     /// The API path that manages it.
@@ -82,7 +89,7 @@ impl KeyRecord {
     }
 
     /// Whether an entry of `allowed_managed_keys` means this key.
-    pub(super) fn is_named(&self, entry: &str) -> bool {
+    pub(crate) fn is_named(&self, entry: &str) -> bool {
         self.name == entry || self.id.eq_ignore_ascii_case(entry)
     }
 
@@ -116,11 +123,23 @@ impl Pin {
     }
 }
 
-/// Whether a key can be registered under this name.
-pub(super) fn is_name(name: &str) -> bool {
-    (1..=NAME_BYTES_MAX).contains(&name.len()) && conclave_mount::names::is_generic(name)
+/// A key's row, or the directory of them.
+fn row(name: Option<&str>) -> Path {
+    let segments = [DIRECTORY].into_iter().chain(name).map(String::from).collect();
+    Path { segments, ..rows::of_mount(MountId::CORE) }
 }
 
+/// Whether a key can be registered under this name. One that looks like a UUID would match the entry
+/// for another key in `allowed_managed_keys`.
+pub(super) fn is_name(name: &str) -> bool {
+    let is_uuid = name.split('-').map(str::len).eq([8, 4, 4, 4, 12])
+        && name.bytes().all(|byte| byte == b'-' || byte.is_ascii_hexdigit());
+    (1..=NAME_BYTES_MAX).contains(&name.len())
+        && conclave_mount::names::is_generic(name)
+        && !is_uuid
+}
+
+pub(crate) const DIRECTORY: &str = "managed-keys";
 pub(super) const NAME_BYTES_MAX: usize = 128;
 
 /// Positions are stored, so entries are only appended.
@@ -159,11 +178,12 @@ mod tests {
             allow_replace_key: true,
             allow_store_key: true,
             pin: Some(Pin::new(binding, key.clone())),
+            allowed_mounts: vec!["m".into()],
         };
         assert_eq!(
             hex::encode(record.encode_to_vec()),
             "0a016e1201691a016b22060a01661201672a01773201753801400148015001\
-             5a130a0c0a016e1201691a01012201021201761803"
+             5a130a0c0a016e1201691a0101220102120176180362016d"
         );
         assert_eq!(record.pin.as_ref().map(Pin::device_key), Some(key));
     }

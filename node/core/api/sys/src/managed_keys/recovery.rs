@@ -6,10 +6,9 @@ use conclave_lost_writes::AreaContext;
 use conclave_mount::repair::{Finding, LostRow, Remedy, Severity, Status};
 use conclave_routes::trash::Kind;
 
+use super::body;
 use super::record::KeyRecord;
-
-/// The directory of the records.
-pub(crate) const DIRECTORY: &str = "managed-keys";
+use crate::mounts::extras::ExtrasTable;
 
 impl Restorable for KeyRecord {
     const KIND: &str = Kind::ManagedKey.name();
@@ -37,9 +36,13 @@ pub(crate) fn report_lost(cx: &mut AreaContext<'_>, lost: &mut LostRow<'_>) -> R
             lost.report(finding(Severity::Warning, ours, text).remedy(Remedy::Delete(ours.path())));
         }
         (Some(old), None) => {
-            let text = "The registration is lost, so its CAs and transit keys cannot sign or decrypt. \
-                The key is still on its device: register it again under this name.";
-            lost.report(finding(Severity::Critical, old, text).remedy(Remedy::Read(old.path())));
+            let text = format!(
+                "The registration is lost, so its CAs and transit keys cannot sign or decrypt. The key \
+                 is still on its device: register it again under this name, with its PIN or \
+                 credentials. Its other settings were: {}",
+                body::public_settings(old)
+            );
+            lost.report(finding(Severity::Critical, old, &text));
         }
         (Some(old), Some(ours)) if !changed_fields(old, ours).is_empty() => {
             let text = format!(
@@ -53,12 +56,41 @@ pub(crate) fn report_lost(cx: &mut AreaContext<'_>, lost: &mut LostRow<'_>) -> R
     Ok(())
 }
 
+/// Reports each mount that may use a key here which the lost state had taken from it.
+pub(crate) fn report_lost_allowances(
+    cx: &mut AreaContext<'_>,
+    lost: &mut LostRow<'_>,
+) -> Result<(), Error> {
+    let (old, ours) =
+        (lost.decode::<ExtrasTable>()?.unwrap_or_default(), ExtrasTable::load(cx.tx)?);
+    for mount in cx.kernel.mounts.at(cx.tx)?.mounts() {
+        let [old, ours] = [&old, &ours].map(|table| table.of(&mount.accessor).allowed_managed_keys);
+        let (kept, extra): (Vec<_>, Vec<_>) = ours.into_iter().partition(|key| old.contains(key));
+        if !extra.is_empty() {
+            let path = format!("sys/mounts/{}tune", mount.path);
+            let text = format!(
+                "The mount may use managed keys that the lost state did not allow it: {}.",
+                extra.join(", ")
+            );
+            let remedy =
+                Remedy::Write(path.clone(), vec![("allowed_managed_keys".into(), kept.join(","))]);
+            let finding =
+                Finding::new(Severity::Warning, Status::NeedsOperator, KeyRecord::KIND, path, text);
+            lost.report(finding.remedy(remedy));
+        }
+    }
+    // The row has other settings too.
+    lost.decline();
+    Ok(())
+}
+
 /// The names of the fields that differ.
 fn changed_fields<'a>(old: &'a KeyRecord, ours: &'a KeyRecord) -> Vec<&'a str> {
     let public_key = |key: &'a KeyRecord| key.pin.as_ref().map(|pin| &pin.binding.public_key);
     let common = [
         ("type", old.kind != ours.kind),
         ("any_mount", old.any_mount != ours.any_mount),
+        ("allowed_mounts", old.allowed_mounts != ours.allowed_mounts),
         ("usages", old.usages != ours.usages),
         ("allow_generate_key", old.allow_generate_key != ours.allow_generate_key),
         ("public_key", public_key(old) != public_key(ours)),

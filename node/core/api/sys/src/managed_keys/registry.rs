@@ -117,14 +117,20 @@ fn find(tx: &mut Transaction, selector: Selector<'_>) -> Result<KeyRecord, Error
 }
 
 fn check_mount(tx: &mut Transaction, mount: &MountRecord, record: &KeyRecord) -> Result<(), Error> {
-    if record.any_mount || is_listed(tx, mount, record)? {
-        return Ok(());
-    }
-    Err(Error::invalid(format!(
-        "the mount {} may not use managed key {:?}; add the key to the mount's \
-         'allowed_managed_keys', or set its 'any_mount'",
-        mount.path, record.name
-    )))
+    let is_mount = |entry: &String| {
+        entry.trim_matches('/') == mount.path.trim_matches('/') || *entry == mount.accessor
+    };
+    let (is_allowed, advice) = if record.allowed_mounts.is_empty() {
+        let advice =
+            "add the key to the mount's 'allowed_managed_keys', or set the key's 'any_mount'";
+        (record.any_mount || is_listed(tx, mount, record)?, advice)
+    } else {
+        (record.allowed_mounts.iter().any(is_mount), "add the mount to the key's 'allowed_mounts'")
+    };
+    let (path, name) = (&mount.path, &record.name);
+    is_allowed.then_some(()).ok_or_else(|| {
+        Error::invalid(format!("the mount {path} may not use managed key {name:?}; {advice}"))
+    })
 }
 
 /// Whether a mount's `allowed_managed_keys` has the key.

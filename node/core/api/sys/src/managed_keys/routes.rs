@@ -1,11 +1,11 @@
 //! The routes of the registry.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use conclave_kernel::endpoint::{Context, Endpoint, delete, get, list, post};
-use conclave_kernel::errors::from_barrier;
 use conclave_kernel::internal::bound_keys;
-use conclave_kernel::{Error, Response, ids, rows};
+use conclave_kernel::{Error, ErrorCode, Response, ids};
 use conclave_mount::effects::{CHANGES, DELETES, SHOWS, USES};
 use conclave_mount::internal::consequence::{Consequence, Kind};
 use conclave_mount::internal::managed_keys::{Data, FEATURE_LEVEL, Fault, Link, Usage};
@@ -18,6 +18,7 @@ use super::{links, registry};
 pub(crate) fn routes() -> Vec<Endpoint> {
     const KEY: &str = "sys/managed-keys/:type/:name";
     vec![
+        list("sys/managed-keys", "List the types that have managed keys.", kinds).does(SHOWS),
         list("sys/managed-keys/:type", "List the managed keys of a type.", names).does(SHOWS),
         get(KEY, "Read a managed key's settings and public key.", read).does(SHOWS),
         post(KEY, "Register a key on an HSM or in a key service, or update its settings.", write)
@@ -34,13 +35,17 @@ pub(crate) fn routes() -> Vec<Endpoint> {
     ]
 }
 
+fn kinds(cx: &mut Context<'_>) -> Result<Response, Error> {
+    listing(&KeyRecord::all(cx.tx)?.iter().map(|key| format!("{}/", key.kind)).collect())
+}
+
 fn names(cx: &mut Context<'_>) -> Result<Response, Error> {
     let (kind, records) = (kind(cx)?, KeyRecord::all(cx.tx)?);
-    let keys = Vec::from_iter(records.iter().filter(|key| key.kind == kind).map(|key| &key.name));
-    if keys.is_empty() {
-        return Err(Error::not_found());
-    }
-    Response::json(&json!({"keys": keys}))
+    listing(&records.iter().filter(|key| key.kind == kind).map(|key| key.name.clone()).collect())
+}
+
+fn listing(keys: &BTreeSet<String>) -> Result<Response, Error> {
+    if keys.is_empty() { Err(Error::not_found()) } else { Response::json(&json!({"keys": keys})) }
 }
 
 fn read(cx: &mut Context<'_>) -> Result<Response, Error> {
@@ -62,11 +67,23 @@ async fn write(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
         Ok(()) => check(cx, &mut record, link).await?,
         Err(refusal) => Some(refusal),
     };
-    warnings.extend(unchecked.map(|Error { message, .. }| {
-        format!("the settings are stored, but they do not work yet: {message}")
-    }));
+    if let Some(Error { message, .. }) = unchecked {
+        // A typing error must not stop a CA.
+        if record.fields != before.fields && works(cx, &before).await {
+            return Err(Error::invalid(format!(
+                "the stored settings work, but these do not: {message}"
+            )));
+        }
+        warnings.push(format!("the settings are stored, but they do not work yet: {message}"));
+    }
     record.store(cx.tx)?;
     Ok(Response { warnings, ..Response::empty() })
+}
+
+async fn works(cx: &Context<'_>, stored: &KeyRecord) -> bool {
+    let Some(pin) = &stored.pin else { return false };
+    let Ok(link) = links::link(cx.kernel, cx.tx, stored) else { return false };
+    links::key(stored, pin, &pin.binding, link).probe().await.is_ok()
 }
 
 /// Refuses a new value that selects another version, because the pinned one would stay in use.
@@ -127,7 +144,7 @@ fn load_or_make(cx: &mut Context<'_>) -> Result<KeyRecord, Error> {
     let (kind, name) = (kind(cx)?, cx.name());
     if !record::is_name(name) {
         return Err(Error::invalid(format!(
-            "a name has at most {NAME_BYTES_MAX} letters, digits, '_', '-' and '.'"
+            "a name has at most {NAME_BYTES_MAX} letters, digits, '_', '-' and '.', and is not a UUID"
         )));
     }
     match KeyRecord::load(cx.tx, name)? {
@@ -163,15 +180,18 @@ fn remove(cx: &mut Context<'_>) -> Result<Response, Error> {
     if let Some(consequence) = Consequence::naming(Kind::RemovedKey, text, users) {
         cx.state(consequence);
     }
-    cx.tx.delete(&rows::managed_key(&record.name)).map_err(from_barrier)?;
+    record.delete(cx.tx)?;
     cx.discard(&record.path(), record)
 }
 
 async fn test(cx: &mut Context<'_>) -> Result<Response, Error> {
-    let record = load(cx)?.ok_or_else(Error::not_found)?;
+    let missing = format!("no managed key of this type is named \"{:.128}\"", cx.name());
+    let record = load(cx)?.ok_or_else(|| Error::new(ErrorCode::NotFound, missing))?;
     let key = registry::pinned(cx.kernel, cx.tx, record).await?;
     let data = cx.kernel.ports.random::<32>();
-    if let (Ok((_, key_type)), Ok(())) = (key.binding().signing_key(), key.require(Usage::Sign)) {
+    // An RSA key can be for either.
+    let only_encrypts = key.require(Usage::Sign).is_err() && key.require(Usage::Encrypt).is_ok();
+    if let (Ok((_, key_type)), false) = (key.binding().signing_key(), only_encrypts) {
         let algorithm = key.only_algorithm().unwrap_or(key_type.algorithm());
         return key.sign(algorithm, Data::Message(&data)).await.map(|_| Response::empty());
     }

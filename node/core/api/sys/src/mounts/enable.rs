@@ -66,6 +66,7 @@ pub(crate) async fn enable(cx: &mut Context<'_>) -> Result<Response, Error> {
     warnings.extend(body.plugin.warning(cx.kernel, &mount));
     let tuning = tuning.of_config(&mount, &mut warnings);
     warnings.extend(tuning.warnings(cx.kernel, &mount));
+    warnings.extend(tuning.unknown_keys(cx.kernel, cx.tx, &mount)?);
     let mut extras = Extras { external_entropy_access, ..Extras::default() };
     tuning.apply(cx.kernel, &mut mount, &mut extras)?;
     mount.check_sizes()?;

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use conclave_barrier::Transaction;
 use conclave_catalog::binding;
 use conclave_kernel::endpoint::Context;
 use conclave_kernel::lockout::{DURATION_MS_MAX, THRESHOLD_MAX};
@@ -19,6 +20,7 @@ use super::extras::{Extras, ExtrasTable};
 use super::plugin::{self, Plugin};
 use super::view::{self, ExtrasView, LockoutView, Options};
 use super::{enclosing_path, listed_at};
+use crate::managed_keys::KeyRecord;
 use crate::no_effect;
 
 /// Mount settings. Omitted fields are unchanged.
@@ -91,9 +93,6 @@ impl Tuning {
         let enables_lockout =
             matches!(&self.user_lockout_config, Some(Object(body)) if body.enables_lockout());
         let locks = kernel.engines.of(mount).is_ok_and(|engine| engine.has_login_names());
-        let coverage = kernel.engines.of(mount).ok().and_then(|engine| engine.coverage());
-        let takes_managed_keys =
-            coverage.is_some_and(|it| matches!(it.managed_keys, Claim::Hook(_)));
         let is_unused = |headers| has(headers) && mount.plugin().is_none();
         let headers = "each engine has the headers that it needs";
         let mut warnings = no_effect([
@@ -102,7 +101,7 @@ impl Tuning {
             ("force_no_cache", is_on(self.force_no_cache), "caches are never stale"),
             (
                 "allowed_managed_keys",
-                has(&self.allowed_managed_keys) && !takes_managed_keys,
+                has(&self.allowed_managed_keys) && !takes_managed_keys(kernel, mount),
                 "only the PKI, SSH and transit engines use managed keys",
             ),
             (
@@ -128,12 +127,37 @@ impl Tuning {
         warnings
     }
 
+    /// Warns of the entries of `allowed_managed_keys` that match no key.
+    pub(super) fn unknown_keys(
+        &self,
+        kernel: &Kernel,
+        tx: &mut Transaction,
+        mount: &MountRecord,
+    ) -> Result<Option<String>, Error> {
+        let Some(mut unknown) = self.managed_keys().filter(|_| takes_managed_keys(kernel, mount))
+        else {
+            return Ok(None);
+        };
+        let keys = KeyRecord::all(tx)?;
+        unknown.retain(|entry| !keys.iter().any(|key| key.is_named(entry)));
+        let text = "\"allowed_managed_keys\" has keys that are not registered yet";
+        Ok((!unknown.is_empty()).then(|| format!("{text}: {}", unknown.join(", "))))
+    }
+
+    /// Vault's CLI sends `a,b` as one entry.
+    fn managed_keys(&self) -> Option<Vec<String>> {
+        let entries =
+            self.allowed_managed_keys.as_ref()?.0.iter().flat_map(|entry| entry.split(','));
+        Some(entries.map(str::trim).filter(|name| !name.is_empty()).map(String::from).collect())
+    }
+
     pub(super) fn apply(
         self,
         kernel: &Kernel,
         mount: &mut MountRecord,
         extras: &mut Extras,
     ) -> Result<(), Error> {
+        let managed_keys = self.managed_keys().map(StringList);
         let ms = |slot: &mut u64, requested: Option<DurationMs>| {
             if let Some(DurationMs(ms)) = requested {
                 *slot = ms;
@@ -150,7 +174,7 @@ impl Tuning {
         list(&mut mount.audit_non_hmac_response_keys, self.audit_non_hmac_response_keys);
         list(&mut mount.passthrough_request_headers, self.passthrough_request_headers);
         list(&mut mount.allowed_response_headers, self.allowed_response_headers);
-        list(&mut extras.allowed_managed_keys, self.allowed_managed_keys);
+        list(&mut extras.allowed_managed_keys, managed_keys);
         list(&mut extras.delegated_auth_accessors, self.delegated_auth_accessors);
         if let Some(Boolean(trims)) = self.trim_request_trailing_slashes {
             extras.trim_request_trailing_slashes = trims;
@@ -323,11 +347,17 @@ fn set_options(
     Ok(())
 }
 
+fn takes_managed_keys(kernel: &Kernel, mount: &MountRecord) -> bool {
+    let coverage = kernel.engines.of(mount).ok().and_then(|engine| engine.coverage());
+    coverage.is_some_and(|coverage| matches!(coverage.managed_keys, Claim::Hook(_)))
+}
+
 pub(crate) async fn write(cx: &mut Context<'_>, tuning: Tuning) -> Result<Response, Error> {
     let table = cx.kernel.mounts.at(cx.tx)?;
     let path = enclosing_path(cx, &table)?;
     let mount = listed_at(&table, &path)?;
-    let done = Response { warnings: tuning.warnings(cx.kernel, mount), ..Response::empty() };
+    let mut done = Response { warnings: tuning.warnings(cx.kernel, mount), ..Response::empty() };
+    done.warnings.extend(tuning.unknown_keys(cx.kernel, cx.tx, mount)?);
     // An auth method is also tuned through `sys/mounts/auth/`.
     super::note_changed(cx, &path);
     let mut tuned = mount.clone();

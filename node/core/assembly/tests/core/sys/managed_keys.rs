@@ -37,6 +37,7 @@ impl MemoryDevices {
 
 impl Devices for MemoryDevices {
     fn open(&self, settings: &DeviceSettings<'_>) -> Result<Arc<dyn Device>, String> {
+        assert!(!settings.get("pin").ends_with(['\r', '\n']));
         match [settings.get("key_label"), settings.get("key_version")].concat().as_str() {
             "" => Err("'key_label' is missing".into()),
             label => Ok(self.get(label)),
@@ -103,21 +104,25 @@ fn a_key_is_registered_as_in_vault_and_its_secrets_are_never_read_back() {
     let read = bench.read(KEY).unwrap();
     for (field, value) in [
         ("pin", json!("redacted")),
-        ("slot", json!(16)),
-        ("mechanism", json!(0x1041)),
-        ("key_bits", json!(0)),
+        ("slot", json!("0x10")),
+        ("mechanism", json!("0x1041")),
+        ("key_bits", json!("")),
         ("any_mount", json!(false)),
-        ("force_rw_session", json!(true)),
+        ("force_rw_session", json!("true")),
         ("pinned_type", json!("ecdsa-p256")),
     ] {
         assert_eq!(read[field], value, "{field}");
     }
     assert!(read["public_key"].as_str().unwrap().starts_with("-----BEGIN PUBLIC KEY-----"));
     bench.write(KEY, &read).unwrap();
+    bench.write(KEY, &json!({"pin": format!("{PIN}\r\n")})).unwrap();
     assert_eq!(bench.read(KEY).unwrap(), read);
     test_key(&bench, KEY).unwrap();
 
+    assert_eq!(bench.keys("sys/managed-keys"), ["pkcs11/"]);
     assert_eq!(bench.keys("sys/managed-keys/pkcs11"), ["ca"]);
+    let named_as_uuid = format!("sys/managed-keys/pkcs11/{}", read["UUID"].as_str().unwrap());
+    assert_refused(bench.write(&named_as_uuid, &body), "is not a UUID");
     assert_eq!(code(bench.list("sys/managed-keys/awskms")), ErrorCode::NotFound);
     assert_eq!(code(bench.read("sys/managed-keys/awskms/ca")), ErrorCode::NotFound);
     assert_refused(bench.write("sys/managed-keys/awskms/ca", &json!({})), "in use by");
@@ -145,6 +150,7 @@ fn bad_settings_are_refused_and_change_nothing() {
         (json!({"usages": "sing"}), "'usages'"),
         (json!({"key_label": ""}), "'key_label' is missing"),
         (json!({"key_label": "other"}), "another key than the one that is pinned"),
+        (json!({"key_label": "typo"}), "the stored settings work, but these do not"),
         (json!({"library": "other"}), "write 'pin' again"),
         (json!({"library": "other", "pin": "redacted"}), "write 'pin' again"),
     ] {
@@ -174,7 +180,11 @@ fn a_key_whose_device_is_not_ready_is_pinned_at_its_first_use() {
     let (device, body) = (devices.get("ca"), json!({"key_label": "ca", "any_mount": true}));
     device.set(away());
     assert!(warnings(&bench, KEY, &body).contains("the token is removed"));
-    assert_eq!(code(generate_root(&bench, "pki")), ErrorCode::Unavailable);
+    let error = generate_root(&bench, "pki").unwrap_err();
+    assert!(
+        error.code == ErrorCode::Unavailable && error.message.contains("(on the node at "),
+        "{error}"
+    );
     device.set(Presence::Present);
     assert_refused(test_key(&bench, KEY), "set 'allow_generate_key'");
     assert_eq!(bench.read(KEY).unwrap()["public_key"], "");
@@ -201,15 +211,37 @@ fn a_mount_uses_only_the_keys_of_its_namespace_that_it_is_allowed() {
     let allow = |keys: Value| {
         warnings(&bench, "sys/mounts/pki/tune", &json!({"allowed_managed_keys": keys}))
     };
+    assert!(allow(json!(["typo,ca"])).ends_with("not registered yet: typo"));
     assert_eq!(allow(json!(["ca"])), "");
     generate_root(&bench, "pki").unwrap();
     assert_refused(bench.delete(KEY), "the mount pki/ lists the key");
     allow(json!([bench.read(KEY).unwrap()["UUID"]]));
     sign(&bench).unwrap();
-    bench.write(KEY, &json!({"usages": "encrypt"})).unwrap();
+    bench.write(KEY, &json!({"usages": "verify"})).unwrap();
+    assert_refused(test_key(&bench, KEY), "its 'usages' lack sign");
     assert_refused(sign(&bench), "its 'usages' lack sign");
     allow(json!([]));
     assert_refused(sign(&bench), "may not use managed key");
+}
+
+#[test]
+fn a_key_that_names_its_mounts_refuses_one_that_lists_it() {
+    let (bench, _) = bench();
+    register(&bench, "ca");
+    bench.write(KEY, &json!({"allowed_mounts": "pki"})).unwrap();
+    let mount = json!({"type": "pki", "config": {"allowed_managed_keys": "ca"}});
+    bench.write("sys/mounts/other", &mount).unwrap();
+    assert_refused(generate_root(&bench, "other"), "'allowed_mounts'");
+    generate_root(&bench, "pki").unwrap();
+}
+
+#[test]
+fn the_pin_of_an_unpinned_key_cannot_be_turned_on_another_key() {
+    let (bench, _) = bench();
+    register(&bench, "root");
+    assert_ne!(warnings(&bench, KEY, &json!({"key_label": "later", "pin": PIN})), "");
+    assert_refused(bench.write(KEY, &json!({"key_label": "root"})), "write 'pin' again");
+    assert_eq!(warnings(&bench, KEY, &json!({"key_label": "root", "pin": PIN})), "");
 }
 
 #[test]
@@ -310,7 +342,11 @@ fn a_drill_calls_no_device_and_serves_the_stored_crl() {
 fn a_promotion_reports_lost_changes_without_their_secrets() {
     let (east, devices) = bench();
     ["changed", "deleted"].iter().for_each(|name| register(&east, name));
+    let allow =
+        |keys| east.write("sys/mounts/pki/tune", &json!({"allowed_managed_keys": keys})).unwrap();
+    allow("changed");
     let west = east.fork();
+    allow("");
     devices.attach(&west);
     register(&east, "ca");
     generate_root(&east, "pki").unwrap();
@@ -320,14 +356,17 @@ fn a_promotion_reports_lost_changes_without_their_secrets() {
 
     let report = west.repair_from(&east);
     assert!(![PIN, "new-pin"].iter().any(|pin| report.to_string().contains(pin)));
-    for (name, text) in
-        [("ca", "register it again"), ("changed", "any_mount, pin"), ("deleted", "was deleted")]
-    {
+    for (name, text) in [
+        ("ca", "key_label=ca any_mount=true"),
+        ("changed", "any_mount, pin"),
+        ("deleted", "was deleted"),
+    ] {
         let object = format!("sys/managed-keys/pkcs11/{name}");
         let mut findings = report["findings"].as_array().unwrap().iter();
         let finding = findings.find(|it| it["object"] == object && it["kind"] == "managed-key");
         assert!(finding.is_some_and(|it| it.to_string().contains(text)), "{name}: {report}");
     }
+    assert!(report.to_string().contains("did not allow it: changed"), "{report}");
     register(&west, "ca");
     let key = &west.keys("pki/keys")[0];
     west.write("pki/intermediate/generate/existing", &json!({"common_name": "a", "key_ref": key}))

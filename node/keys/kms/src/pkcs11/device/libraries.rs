@@ -78,7 +78,7 @@ impl Libraries {
             let names = if names.is_empty() { "none".into() } else { names.join(", ") };
             format!(
                 "'library' must name a kms_library block of the node's configuration whose \
-                 allowed_namespaces include this namespace; this node has {names}"
+                 allowed_namespaces include this namespace; for it, this node has {names}"
             )
         })
     }

@@ -150,7 +150,9 @@ pub(super) fn generate(session: &Session, setup: &Setup, random: [u8; 16]) -> Re
         named(&[Token(true), Private(true), Sensitive(true), Extractable(false), Unwrap(false)]);
     let mut public = named(&[Token(true), Verify(true), Wrap(false)]);
     let (mechanism, curve) = match (setup.shape.family(), setup.shape.bits) {
-        (Family::Any, _) => return Err(refuse("'mechanism' is required to generate a key")),
+        (Family::Any, _) => {
+            return Err(refuse("'mechanism' or 'curve' is required to generate a key"));
+        }
         (Family::Aes, bits) => {
             let bytes = Attribute::ValueLen(ulong(bits.unwrap_or(256) / 8));
             secret.extend([Encrypt(true), Decrypt(true), Wrap(false), bytes]);

@@ -42,7 +42,7 @@ fn every_type_of_key_is_generated_and_signs() {
             "'key_bits' does not fit the token's key, which has 2048",
         ),
         ("rsa", json!({"mechanism": "0x1087"}), "'mechanism' does not fit"),
-        ("new", json!({"allow_generate_key": true}), "'mechanism' is required"),
+        ("new", json!({"allow_generate_key": true}), "'mechanism' or 'curve' is required"),
     ] {
         let complaint =
             site.complaint(&format!("{label}-{}", expected.len()), site.fields(label, fields));

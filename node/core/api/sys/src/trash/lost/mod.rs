@@ -54,6 +54,7 @@ pub fn repairs() -> Vec<Area> {
     areas.extend(declared::stored_at().map(declared));
     areas.extend([
         Area::new(crate::managed_keys::DIRECTORY, crate::managed_keys::report_lost),
+        Area::new("mount-extras", crate::managed_keys::report_lost_allowances),
         Area::new("mounts", containers::keep_mounts),
         Area::new("retained-mounts", containers::keep_parked_mount),
         Area::new("namespace-shards", containers::claim_new_namespaces),

@@ -214,7 +214,8 @@ fn every_request_type_is_declared_by_a_route() {
             let (_, item) = item.split_once("struct ").unwrap();
             let name: String = item.chars().take_while(|c| c.is_alphanumeric()).collect();
             let lines = item.lines().take_while(|line| !["}", ""].contains(line));
-            let docs: Vec<_> = lines.filter_map(|line| line.strip_prefix("    /// ")).collect();
+            let docs: Vec<_> =
+                lines.filter_map(|line| line.trim_start().strip_prefix("/// ")).collect();
             let has_docs = |all: &String| docs.iter().all(|line| all.contains(line));
             if docs.is_empty() || !descriptions.iter().any(has_docs) {
                 undeclared.insert(name);

@@ -60,11 +60,11 @@ fn a_nodes_finding_has_no_name_and_no_cause() {
 }
 
 #[test]
-fn a_crl_that_cannot_be_signed_is_one_problem_until_its_key_returns() {
+fn a_crl_that_cannot_be_signed_is_a_problem_until_its_key_returns() {
     let (bench, devices) = bench();
     let (issuer, run_jobs) = (add_root(&bench), || (0..3).for_each(|_| bench.tend_after(2)));
     let detail = || Listed::of(&bench, "").get("crl_expiring").detail.clone();
-    let expected = [format!("crl_expiring :{issuer}")];
+    let expected = ["job_failing :pki/".to_owned(), format!("crl_expiring :{issuer}")];
     devices.get("ca").set(away());
     run_jobs();
     assert_eq!(listed(&bench, ""), expected);

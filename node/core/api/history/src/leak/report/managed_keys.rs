@@ -44,8 +44,8 @@ impl Report<'_> {
     }
 }
 
-/// `used` are the managed keys of one object. Whoever can sign with it can forge what every other
-/// object with one of those keys signs.
+/// `used` are the managed keys of one object. A caller who can sign with it can forge what every
+/// other object with one of those keys signs.
 fn advice(scope: &Scope<'_>, used: &[BoundKey]) -> Result<String, Error> {
     let is_used = |other: &&BoundKey| {
         used.iter().any(|BoundKey { binding, .. }| {

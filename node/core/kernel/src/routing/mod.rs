@@ -198,7 +198,11 @@ pub(crate) fn cached_target(
     }
     let location = Location::find(&kernel.namespaces.current(), &named, path, operation)?;
     let id = location.namespace.id()?;
-    let table = kernel.mounts.current_in(id).or_else(|| {
+    // A follower that only forwards would never learn of a new mount, and so forward for ever.
+    let path = location.path.as_str();
+    let has_route =
+        |table: &Arc<MountTable>| system_route::is_system_path(path) || table.find(path).is_some();
+    let table = kernel.mounts.current_in(id).filter(has_route).or_else(|| {
         kernel.in_namespace(&mut kernel.transaction(), id, |tx| kernel.mounts.at(tx)).ok()
     });
     let target = match table.filter(|_| !location.is_unknown_namespace) {

@@ -44,8 +44,8 @@ impl Link {
     /// Names this node in its errors. A follower forwards writes, so a caller cannot know which node
     /// has called the device.
     #[must_use]
-    pub fn on_node(self, address: &str) -> Self {
-        Self { origin: format!(" (on the node at {address})"), ..self }
+    pub fn on_node(self, name: &str) -> Self {
+        Self { origin: format!(" (on node {name})"), ..self }
     }
 
     /// Why the last call failed, if it did so because of the device.

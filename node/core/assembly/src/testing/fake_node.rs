@@ -83,6 +83,10 @@ impl Operator for FakeNode {
         Box::pin(ready(Ok(MemberList { members: vec![member(1), member(2)], index: 9, epoch: 1 })))
     }
 
+    fn node_name(&self) -> &'static str {
+        "n1"
+    }
+
     fn api_addr(&self) -> String {
         self.api_addr.lock().unwrap().clone().unwrap_or_else(|| "https://127.0.0.1:8200".into())
     }

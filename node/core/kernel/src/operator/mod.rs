@@ -68,6 +68,11 @@ pub trait Operator: KeyCeremonies {
         false
     }
 
+    /// This node's name. Empty if it has none.
+    fn node_name(&self) -> &str {
+        ""
+    }
+
     /// The current membership, behind a read barrier.
     fn members(&self) -> BoxFuture<'_, Result<MemberList, Error>>;
 

@@ -15,6 +15,10 @@ impl Operator for Node {
         self.base.config.emulate_vault
     }
 
+    fn node_name(&self) -> &str {
+        self.base.node_name()
+    }
+
     fn seal(&self) -> BoxFuture<'_, Result<(), Error>> {
         let unsealer = self.unsealer.clone();
         self.detached(async move { unsealer.seal_on_request().await })

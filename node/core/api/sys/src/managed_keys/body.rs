@@ -1,6 +1,7 @@
 //! The fields of a registration: how a request sets them, and how a read shows them.
 
 use conclave_kernel::Error;
+use conclave_kernel::mounts::{MountRecord, MountTable};
 use conclave_mount::Hint;
 use conclave_mount::fields::{Boolean, StringList, parse_bool};
 use conclave_mount::internal::managed_keys::Fault;
@@ -184,7 +185,11 @@ body! {
 
 impl Body {
     /// Changes a record, and returns warnings.
-    pub(super) fn apply(mut self, record: &mut KeyRecord) -> Result<Vec<String>, Error> {
+    pub(super) fn apply(
+        mut self,
+        record: &mut KeyRecord,
+        mounts: &MountTable,
+    ) -> Result<Vec<String>, Error> {
         let (before, mut warnings, mut resent) = (record.clone(), Vec::new(), Vec::new());
         for (field, value) in FIELDS.iter().zip(self.take_fields()) {
             // A client may write back what it has read.
@@ -210,13 +215,14 @@ impl Body {
         ] {
             *slot = flag.map_or(*slot, |Boolean(flag)| flag);
         }
-        if let Some(StringList(mounts)) = self.allowed_mounts {
-            if mounts.iter().map(String::len).sum::<usize>() > FIELD_BYTES_MAX {
+        if let Some(StringList(entries)) = self.allowed_mounts {
+            if entries.len() > ALLOWED_MOUNTS_MAX {
                 return Err(Error::invalid(format!(
-                    "'allowed_mounts' exceeds {FIELD_BYTES_MAX} bytes"
+                    "'allowed_mounts' can have at most {ALLOWED_MOUNTS_MAX} entries"
                 )));
             }
-            record.allowed_mounts = mounts;
+            let accessors = entries.iter().map(|entry| accessor(entry, mounts, &before));
+            record.allowed_mounts = accessors.collect::<Result<_, _>>()?;
         }
         if let Some(StringList(usages)) = self.usages {
             record.usages = usages.iter().map(|usage| usage.to_lowercase()).collect();
@@ -226,6 +232,11 @@ impl Body {
         warnings.extend(crate::no_effect([
             ("allow_replace_key", is_on(self.allow_replace_key), "no key on a device is replaced"),
             ("allow_store_key", is_on(self.allow_store_key), "no key is imported into a device"),
+            (
+                "any_mount",
+                is_on(self.any_mount) && !record.allowed_mounts.is_empty(),
+                "'allowed_mounts' decides",
+            ),
         ]));
         Ok(warnings)
     }
@@ -258,6 +269,21 @@ impl Field {
             }
         })
     }
+}
+
+/// Resolves an entry of `allowed_mounts`. A path would pass to the next mount that is enabled there.
+fn accessor(entry: &str, mounts: &MountTable, stored: &KeyRecord) -> Result<String, Error> {
+    let is_named = |mount: &&MountRecord| {
+        mount.accessor == entry || mount.path.trim_matches('/') == entry.trim_matches('/')
+    };
+    let found = mounts.mounts().find(is_named).map(|mount| &mount.accessor);
+    // A mount in the trash keeps its accessor.
+    let found = found.or_else(|| stored.allowed_mounts.iter().find(|it| *it == entry));
+    found.cloned().ok_or_else(|| {
+        Error::invalid(format!(
+            "'allowed_mounts' has \"{entry:.128}\", which is no mount of this namespace; enable it first"
+        ))
+    })
 }
 
 /// Refuses to send a stored credential to a new address, where the caller could read it. Until the key
@@ -316,7 +342,13 @@ pub(super) fn public_settings(record: &KeyRecord) -> String {
 }
 
 /// The response to a read. `fault` is that of this node's last call to the device.
-pub(super) fn view(record: &KeyRecord, fault: Option<Fault>) -> Value {
+pub(super) fn view(record: &KeyRecord, mounts: &MountTable, fault: Option<Fault>) -> Value {
+    let allowed_mounts = Vec::from_iter(record.allowed_mounts.iter().map(|accessor| {
+        mounts
+            .mounts()
+            .find(|mount| mount.accessor == *accessor)
+            .map_or(accessor, |mount| &mount.path)
+    }));
     let mut view = Map::new();
     for field in FIELDS.iter().filter(|field| field.kinds.contains(&&*record.kind)) {
         let stored = record.fields.get(field.name);
@@ -337,7 +369,7 @@ pub(super) fn view(record: &KeyRecord, fault: Option<Fault>) -> Value {
         ("name", json!(record.name)),
         ("type", json!(record.kind)),
         ("usages", if record.usages.is_empty() { json!(USAGES) } else { json!(record.usages) }),
-        ("allowed_mounts", json!(record.allowed_mounts)),
+        ("allowed_mounts", json!(allowed_mounts)),
         ("any_mount", json!(record.any_mount)),
         ("allow_generate_key", json!(record.allow_generate_key)),
         ("allow_replace_key", json!(record.allow_replace_key)),
@@ -379,6 +411,7 @@ const DESTINATION_FIELDS: [&str; 13] = [
 const VERSION_FIELDS: [&str; 3] = ["crypto_key_version", "key_version", "kms_key"];
 /// What a read shows for a secret. Vault's clients expect this text.
 const REDACTED: &str = "redacted";
+const ALLOWED_MOUNTS_MAX: usize = 1000;
 const FIELD_BYTES_MAX: usize = 64 << 10;
 
 #[cfg(test)]

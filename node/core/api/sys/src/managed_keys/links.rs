@@ -79,7 +79,7 @@ pub(super) fn link(
     let links = attachment::<Links>(kernel);
     let link = links.lock().entry(kernel, &links, tx.namespace(), record).link.clone();
     link.map_err(|cause| {
-        let cause = format!("{cause} (on the node at {})", kernel.operator.api_addr());
+        let cause = format!("{cause} (on node {})", kernel.operator.node_name());
         Error::new(ErrorCode::Unavailable, named(record, &cause))
     })
 }
@@ -199,7 +199,7 @@ impl Links {
             ports: kernel.ports.clone(),
         })?;
         let link = Link::new(&record.name, device, kernel.ports.clone());
-        Ok(Arc::new(link.on_node(&kernel.operator.api_addr())))
+        Ok(Arc::new(link.on_node(kernel.operator.node_name())))
     }
 
     /// The root namespace, those with a client, and the next few others.

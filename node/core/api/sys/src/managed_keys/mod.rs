@@ -11,6 +11,7 @@ mod routes;
 mod body;
 mod recovery;
 mod registry;
+mod restrictions;
 
 mod links;
 mod network;
@@ -18,6 +19,7 @@ mod record;
 
 pub use links::{Unreachable, probe, set_devices, unreachable};
 pub(crate) use record::{DIRECTORY, KeyRecord};
-pub(crate) use recovery::{report_lost, report_lost_allowances};
+pub(crate) use recovery::report_lost;
 pub use registry::Registry;
+pub(crate) use restrictions::repairs as repeat_restrictions;
 pub(crate) use routes::routes;

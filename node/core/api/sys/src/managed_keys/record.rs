@@ -41,7 +41,7 @@ pub(crate) struct KeyRecord {
     /// Absent until the device has responded.
     #[prost(message, optional, tag = "11")]
     pub(super) pin: Option<Pin>,
-    /// Paths or accessors. If there are any, they alone decide which mounts may use it.
+    /// Accessors, which follow a mount that moves. If there are any, they alone decide which mounts may use it.
     #[prost(string, repeated, tag = "12")]
     pub(super) allowed_mounts: Vec<String>,
 }

@@ -8,7 +8,6 @@ use conclave_routes::trash::Kind;
 
 use super::body;
 use super::record::KeyRecord;
-use crate::mounts::extras::ExtrasTable;
 
 impl Restorable for KeyRecord {
     const KIND: &str = Kind::ManagedKey.name();
@@ -32,7 +31,7 @@ pub(crate) fn report_lost(cx: &mut AreaContext<'_>, lost: &mut LostRow<'_>) -> R
     };
     match (&old, &ours) {
         (None, Some(ours)) if lost.is_removal() => {
-            let text = "The registration was deleted in the lost state, but mounts can still use the key here.";
+            let text = "The registration was deleted in the lost state, but it still exists here.";
             lost.report(finding(Severity::Warning, ours, text).remedy(Remedy::Delete(ours.path())));
         }
         (Some(old), None) => {
@@ -46,41 +45,15 @@ pub(crate) fn report_lost(cx: &mut AreaContext<'_>, lost: &mut LostRow<'_>) -> R
         }
         (Some(old), Some(ours)) if !changed_fields(old, ours).is_empty() => {
             let text = format!(
-                "The lost state had other values for {}. Write them again if they still apply.",
-                changed_fields(old, ours).join(", ")
+                "The lost state had other values for {}. Write them again if they still apply. Its \
+                 settings, without secrets, were: {}",
+                changed_fields(old, ours).join(", "),
+                body::public_settings(old)
             );
             lost.report(finding(Severity::Warning, ours, &text).remedy(Remedy::Read(ours.path())));
         }
         _ => lost.ignore(),
     }
-    Ok(())
-}
-
-/// Reports each mount that may use a key here which the lost state had taken from it.
-pub(crate) fn report_lost_allowances(
-    cx: &mut AreaContext<'_>,
-    lost: &mut LostRow<'_>,
-) -> Result<(), Error> {
-    let (old, ours) =
-        (lost.decode::<ExtrasTable>()?.unwrap_or_default(), ExtrasTable::load(cx.tx)?);
-    for mount in cx.kernel.mounts.at(cx.tx)?.mounts() {
-        let [old, ours] = [&old, &ours].map(|table| table.of(&mount.accessor).allowed_managed_keys);
-        let (kept, extra): (Vec<_>, Vec<_>) = ours.into_iter().partition(|key| old.contains(key));
-        if !extra.is_empty() {
-            let path = format!("sys/mounts/{}tune", mount.path);
-            let text = format!(
-                "The mount may use managed keys that the lost state did not allow it: {}.",
-                extra.join(", ")
-            );
-            let remedy =
-                Remedy::Write(path.clone(), vec![("allowed_managed_keys".into(), kept.join(","))]);
-            let finding =
-                Finding::new(Severity::Warning, Status::NeedsOperator, KeyRecord::KIND, path, text);
-            lost.report(finding.remedy(remedy));
-        }
-    }
-    // The row has other settings too.
-    lost.decline();
     Ok(())
 }
 

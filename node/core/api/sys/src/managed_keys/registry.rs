@@ -116,16 +116,20 @@ fn find(tx: &mut Transaction, selector: Selector<'_>) -> Result<KeyRecord, Error
     })
 }
 
-fn check_mount(tx: &mut Transaction, mount: &MountRecord, record: &KeyRecord) -> Result<(), Error> {
-    let is_mount = |entry: &String| {
-        entry.trim_matches('/') == mount.path.trim_matches('/') || *entry == mount.accessor
-    };
+pub(super) fn check_mount(
+    tx: &mut Transaction,
+    mount: &MountRecord,
+    record: &KeyRecord,
+) -> Result<(), Error> {
     let (is_allowed, advice) = if record.allowed_mounts.is_empty() {
         let advice =
             "add the key to the mount's 'allowed_managed_keys', or set the key's 'any_mount'";
         (record.any_mount || is_listed(tx, mount, record)?, advice)
     } else {
-        (record.allowed_mounts.iter().any(is_mount), "add the mount to the key's 'allowed_mounts'")
+        (
+            record.allowed_mounts.contains(&mount.accessor),
+            "add the mount to the key's 'allowed_mounts'",
+        )
     };
     let (path, name) = (&mount.path, &record.name);
     is_allowed.then_some(()).ok_or_else(|| {

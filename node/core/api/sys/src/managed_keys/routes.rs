@@ -51,14 +51,14 @@ fn listing(keys: &BTreeSet<String>) -> Result<Response, Error> {
 fn read(cx: &mut Context<'_>) -> Result<Response, Error> {
     let record = load(cx)?.ok_or_else(Error::not_found)?;
     let fault = links::fault(cx.kernel, cx.tx.namespace(), &record);
-    Response::json(&body::view(&record, fault))
+    Response::json(&body::view(&record, &*cx.kernel.mounts.at(cx.tx)?, fault))
 }
 
 async fn write(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
     cx.kernel.require_feature_level(FEATURE_LEVEL, "a managed key")?;
     let mut record = load_or_make(cx)?;
     let before = record.clone();
-    let mut warnings = body.apply(&mut record)?;
+    let mut warnings = body.apply(&mut record, &*cx.kernel.mounts.at(cx.tx)?)?;
     record.write_id = ids::make_id(&cx.kernel.ports);
     let link = links::trial_link(cx.kernel, cx.tx, &record)?;
     let _pinning = registry::begin_pinning(cx.kernel, cx.tx, &record)?;

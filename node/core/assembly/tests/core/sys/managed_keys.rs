@@ -9,7 +9,8 @@ use conclave_core::internal::set_key_devices;
 use conclave_core::testing::{Bench, code};
 use conclave_kernel::pause::Pause;
 use conclave_kernel::testing::finish;
-use conclave_kernel::{Error, ErrorCode};
+use conclave_kernel::{Error, ErrorCode, Operation};
+use conclave_mount::Access;
 use conclave_mount::internal::managed_keys::{
     Data, Device, DeviceSettings, Devices, Fault, MemoryDevice, Presence,
 };
@@ -182,7 +183,7 @@ fn a_key_whose_device_is_not_ready_is_pinned_at_its_first_use() {
     assert!(warnings(&bench, KEY, &body).contains("the token is removed"));
     let error = generate_root(&bench, "pki").unwrap_err();
     assert!(
-        error.code == ErrorCode::Unavailable && error.message.contains("(on the node at "),
+        error.code == ErrorCode::Unavailable && error.message.ends_with("(on node n1)"),
         "{error}"
     );
     device.set(Presence::Present);
@@ -233,6 +234,25 @@ fn a_key_that_names_its_mounts_refuses_one_that_lists_it() {
     bench.write("sys/mounts/other", &mount).unwrap();
     assert_refused(generate_root(&bench, "other"), "'allowed_mounts'");
     generate_root(&bench, "pki").unwrap();
+    assert_refused(bench.write(KEY, &json!({"allowed_mounts": "pki,typo"})), "\"typo\"");
+    assert!(warnings(&bench, KEY, &json!({"any_mount": true})).contains("any_mount"));
+}
+
+#[test]
+fn the_use_of_a_key_follows_its_mount_and_not_the_path() {
+    let (bench, _) = bench();
+    register(&bench, "ca");
+    bench.write(KEY, &json!({"allowed_mounts": "pki"})).unwrap();
+    bench.write("sys/remount", &json!({"from": "pki", "to": "moved"})).unwrap();
+    bench.write("sys/mounts/pki", &json!({"type": "pki"})).unwrap();
+    assert_refused(generate_root(&bench, "pki"), "'allowed_mounts'");
+    generate_root(&bench, "moved").unwrap();
+    assert_eq!(bench.read(KEY).unwrap()["allowed_mounts"], json!(["moved/"]));
+
+    bench.delete("sys/mounts/moved").unwrap();
+    let in_trash = bench.read(KEY).unwrap()["allowed_mounts"].clone();
+    bench.write(KEY, &json!({"allowed_mounts": in_trash})).unwrap();
+    assert_refused(generate_root(&bench, "pki"), "'allowed_mounts'");
 }
 
 #[test]
@@ -358,7 +378,8 @@ fn a_promotion_reports_lost_changes_without_their_secrets() {
     assert!(![PIN, "new-pin"].iter().any(|pin| report.to_string().contains(pin)));
     for (name, text) in [
         ("ca", "key_label=ca any_mount=true"),
-        ("changed", "any_mount, pin"),
+        ("changed", "values for pin"),
+        ("changed", "any_mount=false"),
         ("deleted", "was deleted"),
     ] {
         let object = format!("sys/managed-keys/pkcs11/{name}");
@@ -366,9 +387,51 @@ fn a_promotion_reports_lost_changes_without_their_secrets() {
         let finding = findings.find(|it| it["object"] == object && it["kind"] == "managed-key");
         assert!(finding.is_some_and(|it| it.to_string().contains(text)), "{name}: {report}");
     }
-    assert!(report.to_string().contains("did not allow it: changed"), "{report}");
+    assert!(report.to_string().contains("loses them here too: changed"), "{report}");
+    assert_eq!(west.read("sys/managed-keys/pkcs11/changed").unwrap()["any_mount"], false);
     register(&west, "ca");
     let key = &west.keys("pki/keys")[0];
     west.write("pki/intermediate/generate/existing", &json!({"common_name": "a", "key_ref": key}))
         .unwrap();
+}
+
+#[test]
+fn a_restore_repeats_restrictions_on_request_and_grants_nothing() {
+    let restrictions = [
+        (KEY, Some(json!({"allowed_mounts": "other"}))),
+        (KEY, Some(json!({"usages": "decrypt"}))),
+        ("sys/mounts/pki/tune", Some(json!({"allowed_managed_keys": ""}))),
+        (KEY, None),
+    ];
+    for (path, body) in &restrictions {
+        for repeats in [false, true] {
+            let (bench, devices) = bench();
+            register(&bench, "ca");
+            bench.write("sys/mounts/other", &json!({"type": "pki"})).unwrap();
+            if *path == KEY {
+                bench.write(KEY, &json!({"allowed_mounts": "pki"})).unwrap();
+            } else {
+                bench.write(KEY, &json!({"any_mount": false})).unwrap();
+                bench.write(path, &json!({"allowed_managed_keys": "ca"})).unwrap();
+            }
+            let backup = bench.back_up();
+            match body {
+                Some(body) => bench.write(path, body).map(drop).unwrap(),
+                None => bench.delete(path).map(drop).unwrap(),
+            }
+            bench.restore_with(backup, &[("repeat_removals", &repeats.to_string())]).unwrap();
+            devices.attach(&bench);
+            assert_eq!(generate_root(&bench, "pki").is_err(), repeats, "{path} {body:?}");
+            assert_refused(generate_root(&bench, "other"), "may not use managed key");
+        }
+    }
+}
+
+#[test]
+fn a_follower_signs_with_a_mount_that_was_enabled_after_its_last_request() {
+    let (bench, _) = bench();
+    let follower = bench.peer();
+    bench.write("sys/mounts/transit", &json!({"type": "transit"})).unwrap();
+    let request = bench.request(Operation::Write, "transit/sign/release", b"");
+    assert_eq!(follower.access(&request), Access::Read);
 }

@@ -52,9 +52,9 @@ pub fn repairs() -> Vec<Area> {
     let mut areas = Vec::from(system::DIRECTORIES.map(|it| Area::new(it, system::keep)));
     let declared = |row| Area::asynchronous(row, |cx, lost| Box::pin(declared::keep(cx, lost)));
     areas.extend(declared::stored_at().map(declared));
+    areas.extend(crate::managed_keys::repeat_restrictions());
     areas.extend([
         Area::new(crate::managed_keys::DIRECTORY, crate::managed_keys::report_lost),
-        Area::new("mount-extras", crate::managed_keys::report_lost_allowances),
         Area::new("mounts", containers::keep_mounts),
         Area::new("retained-mounts", containers::keep_parked_mount),
         Area::new("namespace-shards", containers::claim_new_namespaces),

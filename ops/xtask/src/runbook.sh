@@ -142,6 +142,8 @@ cluster() {
             conclave kv put secret/canary value=hello
         fi
         eventually is_healthy $((++MEMBERS))
+        # A node that has joined issues its certificate a moment later.
+        eventually curl -sS --cacert machines/conclave-1/data/tls/api-ca.crt "https://127.0.0.1:$(port "$number")/v1/sys/seal-status"
     done
 }
 

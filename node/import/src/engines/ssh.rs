@@ -234,7 +234,8 @@ mod tests {
         vault.put(&format!("{prefix}config/ca_managed_key"), record);
         let imported = vault.import();
         let findings = imported.findings();
-        let [finding] = &findings[..] else { panic!("{findings:?}") };
+        let [listed, finding] = &findings[..] else { panic!("{findings:?}") };
+        assert!(listed.ends_with("not registered yet: hsm"), "{listed}");
         assert!(finding.starts_with("ssh/config/ca: "), "{finding}");
         assert!(finding.contains("`conclave write ssh/config/ca managed_key_name=hsm`"));
         assert_eq!(imported.read("sys/mounts/ssh/tune")["allowed_managed_keys"], json!(["hsm"]));

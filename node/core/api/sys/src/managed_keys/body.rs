@@ -1,5 +1,7 @@
 //! The fields of a registration: how a request sets them, and how a read shows them.
 
+use std::collections::BTreeSet;
+
 use conclave_kernel::Error;
 use conclave_kernel::mounts::{MountRecord, MountTable};
 use conclave_mount::Hint;
@@ -222,7 +224,7 @@ impl Body {
                 )));
             }
             let accessors = entries.iter().map(|entry| accessor(entry, mounts, &before));
-            record.allowed_mounts = accessors.collect::<Result<_, _>>()?;
+            record.allowed_mounts = Vec::from_iter(accessors.collect::<Result<BTreeSet<_>, _>>()?);
         }
         if let Some(StringList(usages)) = self.usages {
             record.usages = usages.iter().map(|usage| usage.to_lowercase()).collect();

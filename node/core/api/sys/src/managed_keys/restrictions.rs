@@ -1,6 +1,8 @@
 //! Repeats the restrictions on a key's use that a restore or a forced promotion has lost. It never
 //! lets a mount do more than before.
 
+use std::collections::BTreeSet;
+
 use conclave_kernel::Error;
 use conclave_lost_writes::internal::{may_remove, removing_access};
 use conclave_lost_writes::{Area, AreaContext};
@@ -39,13 +41,21 @@ fn of_key(cx: &mut AreaContext<'_>, lost: &mut LostRow<'_>) -> Result<(), Error>
         // Verifying is always allowed.
         narrowed.usages = retained(&old.usages, is_ours, "verify");
     }
-    if old.allowed_mounts != base.allowed_mounts && !old.allowed_mounts.is_empty() {
+    if old.allowed_mounts != base.allowed_mounts {
         let table = cx.kernel.mounts.at(cx.tx)?;
-        let allowed = table.mounts().filter(|mount| check_mount(cx.tx, mount, &ours).is_ok());
-        let allowed =
-            Vec::from_iter(allowed.map(|mount| &mount.accessor).chain(&ours.allowed_mounts));
-        narrowed.allowed_mounts =
-            retained(&old.allowed_mounts, |it| allowed.contains(&it), NO_MOUNT);
+        let mut allowed_by = |key: &KeyRecord| {
+            let mounts = table.mounts().filter(|mount| check_mount(cx.tx, mount, key).is_ok());
+            // A list can also have mounts that are in the trash.
+            let accessors = mounts.map(|mount| &mount.accessor).chain(&key.allowed_mounts);
+            BTreeSet::from_iter(accessors.cloned())
+        };
+        let (theirs, own) = (allowed_by(&old), allowed_by(&ours));
+        let is_open = old.allowed_mounts.is_empty() && old.any_mount;
+        let is_first_list = ours.allowed_mounts.is_empty() && !old.allowed_mounts.is_empty();
+        if is_first_list || !is_open && !own.is_subset(&theirs) {
+            narrowed.allowed_mounts =
+                retained(&Vec::from_iter(own), |it| theirs.contains(it), NO_MOUNT);
+        }
     }
     if narrowed != ours {
         narrowed.store(cx.tx)?;

@@ -76,8 +76,31 @@ async fn write(cx: &mut Context<'_>, body: Body) -> Result<Response, Error> {
         }
         warnings.push(format!("the settings are stored, but they do not work yet: {message}"));
     }
+    warnings.extend(lost_use(cx, &before, &record)?);
     record.store(cx.tx)?;
     Ok(Response { warnings, ..Response::empty() })
+}
+
+/// Warns of the mounts that have an object with the key, and may no longer use it.
+fn lost_use(
+    cx: &mut Context<'_>,
+    before: &KeyRecord,
+    after: &KeyRecord,
+) -> Result<Option<String>, Error> {
+    let (table, mut paths) = (cx.kernel.mounts.at(cx.tx)?, Vec::new());
+    for mount in table.mounts() {
+        let [could, can] =
+            [before, after].map(|key| registry::check_mount(cx.tx, mount, key).is_ok());
+        if could
+            && !can
+            && bound_keys(cx.kernel, cx.tx, mount)?.iter().any(|it| it.binding.name == after.name)
+        {
+            paths.push(mount.path.as_str());
+        }
+    }
+    let text =
+        format!("these mounts use the key, but are no longer allowed to: {}", paths.join(", "));
+    Ok((!paths.is_empty()).then_some(text))
 }
 
 async fn works(cx: &Context<'_>, stored: &KeyRecord) -> bool {

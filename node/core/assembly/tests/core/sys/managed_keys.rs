@@ -236,6 +236,9 @@ fn a_key_that_names_its_mounts_refuses_one_that_lists_it() {
     generate_root(&bench, "pki").unwrap();
     assert_refused(bench.write(KEY, &json!({"allowed_mounts": "pki,typo"})), "\"typo\"");
     assert!(warnings(&bench, KEY, &json!({"any_mount": true})).contains("any_mount"));
+    let replaced = warnings(&bench, KEY, &json!({"allowed_mounts": "other,other/"}));
+    assert!(replaced.ends_with("no longer allowed to: pki/"), "{replaced}");
+    assert_eq!(bench.read(KEY).unwrap()["allowed_mounts"], json!(["other/"]));
 }
 
 #[test]
@@ -399,6 +402,7 @@ fn a_promotion_reports_lost_changes_without_their_secrets() {
 fn a_restore_repeats_restrictions_on_request_and_grants_nothing() {
     let restrictions = [
         (KEY, Some(json!({"allowed_mounts": "other"}))),
+        (KEY, Some(json!({"allowed_mounts": "", "any_mount": false}))),
         (KEY, Some(json!({"usages": "decrypt"}))),
         ("sys/mounts/pki/tune", Some(json!({"allowed_managed_keys": ""}))),
         (KEY, None),

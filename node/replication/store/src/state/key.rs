@@ -98,11 +98,8 @@ struct IdCache(Vec<Option<(Vec<u8>, DirectoryId)>>);
 impl IdCache {
     fn get(&mut self, segments: &[Bytes]) -> DirectoryId {
         self.0.resize(ID_CACHE_SLOTS, None);
-        // Encrypted names look random, so the last name's final bytes select the slot. The latest
-        // lookup replaces the slot's occupant.
-        let end = segments.last().and_then(|name| name.last_chunk::<8>());
-        let number = end.map_or(0, |end| u64::from_be_bytes(*end));
-        let slot = &mut self.0[number as usize % ID_CACHE_SLOTS];
+        // The latest lookup replaces the slot's occupant.
+        let slot = &mut self.0[Self::slot_of(segments)];
         if let Some((known, id)) = slot
             && encodes(known, segments)
         {
@@ -114,6 +111,16 @@ impl IdCache {
             *slot = Some((path, id));
         }
         id
+    }
+
+    /// Encrypted names look random, but the IDs of the root namespace and of built-in mounts all end
+    /// in zeros. A multiplication spreads the depth and the last name's final bytes over the slots.
+    fn slot_of(segments: &[Bytes]) -> usize {
+        let end = segments.last().and_then(|name| name.last_chunk());
+        let [high, low] =
+            [64, 0].map(|bits| (end.map_or(0, |end| u128::from_be_bytes(*end)) >> bits) as u64);
+        let mixed = (high ^ low ^ segments.len() as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+        (mixed >> (u64::BITS - ID_CACHE_SLOTS.ilog2())) as usize
     }
 }
 

@@ -23,6 +23,11 @@ mod linux {
     pub(crate) fn evict(file: &File, offset: u64, bytes: u64) {
         _ = fadvise(file, offset, NonZeroU64::new(bytes), Advice::DontNeed);
     }
+
+    /// Starts to read into the page cache. This is only a hint.
+    pub(crate) fn prefetch(file: &File, offset: u64, bytes: u64) {
+        _ = fadvise(file, offset, NonZeroU64::new(bytes), Advice::WillNeed);
+    }
 }
 
 #[cfg(target_os = "macos")]
@@ -39,4 +44,6 @@ mod macos {
 
     /// macOS has no such hint.
     pub(crate) fn evict(_file: &File, _offset: u64, _bytes: u64) {}
+
+    pub(crate) fn prefetch(_file: &File, _offset: u64, _bytes: u64) {}
 }

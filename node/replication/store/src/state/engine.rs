@@ -127,6 +127,12 @@ pub trait StateEngine: Send + Sync + 'static {
         false
     }
 
+    /// Whether opening the engine verified all its data against checksums. After a process crash,
+    /// it then holds exactly what it held after some batch.
+    fn was_verified(&self) -> bool {
+        false
+    }
+
     /// Verifies about `bytes_max` of the engine's files, bypassing caches. Each call continues
     /// where the last one ended. An engine without files has nothing to verify.
     ///

@@ -95,8 +95,9 @@ impl State {
         Self::open_in_boot(engine, config, [0; 16])
     }
 
-    /// Opens the state stored in `engine`. Verifies every record, unless the state was closed
-    /// cleanly and no reboot can have lost a write since. Resume applying after [`State::applied`].
+    /// Opens the state stored in `engine`. Verifies every record, unless no reboot can have lost a
+    /// write, and either the state was closed cleanly or the engine has verified its own files.
+    /// Resume applying after [`State::applied`].
     ///
     /// # Errors
     /// [`StateError::Damaged`] if the state is corrupt. Clear the engine, reopen it and rebuild.

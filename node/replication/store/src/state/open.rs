@@ -19,8 +19,9 @@ use super::restore::Restore;
 use super::shared::{Position, Shared};
 use super::types::{StateConfig, StateError};
 
-/// Opens a state. Unless it was closed cleanly and no reboot can have lost a write since, every
-/// record is verified and the hash of all records is compared with the one in the metadata.
+/// Opens a state. Every record is verified, and the hash of all records is compared with the one in
+/// the metadata, unless no reboot can have lost a write, and either the state was closed cleanly or
+/// the engine has verified its own files.
 pub(crate) fn open(
     engine: Arc<dyn StateEngine>,
     config: StateConfig,
@@ -37,12 +38,16 @@ pub(crate) fn open(
     };
     let (generation, mut position) = parse(&meta)?;
     let is_complete = |boot: &[u8]| boot == boot_id || engine.was_closed();
-    if meta.live_bytes.is_none() || !meta.closed_in_boot.as_deref().is_some_and(is_complete) {
+    let is_clean = meta.closed_in_boot.as_deref().is_some_and(is_complete);
+    let is_verified = engine.was_verified() && meta.written_in_boot.as_deref() == Some(&boot_id);
+    if meta.live_bytes.is_none() || !(is_clean || is_verified) {
         position.live_bytes =
             scan(&*engine, generation, key::everything(), position.record_count, &position.hash)?;
-        if let Some(restore) = &mut position.restore {
-            Arc::make_mut(restore).staged_bytes = recover_staged(&*engine, restore)?;
-        }
+    }
+    if let Some(restore) = &mut position.restore
+        && (meta.live_bytes.is_none() || !is_clean)
+    {
+        Arc::make_mut(restore).staged_bytes = recover_staged(&*engine, restore)?;
     }
     position.epoch = epoch::load(&*engine, generation)?;
     let garbage = has_garbage(&*engine, generation)?;
@@ -50,7 +55,8 @@ pub(crate) fn open(
     let shared = Shared::new(engine, config, boot_id, generation, position, garbage);
     if closed {
         // Clear the clean-shutdown flag, so that a later crash is detected.
-        shared.write_meta(&Meta { closed_in_boot: None, live_bytes: None, ..meta })?;
+        let meta = shared.read().meta();
+        shared.write_meta(&meta)?;
     }
     Ok(shared)
 }

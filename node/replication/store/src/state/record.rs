@@ -236,9 +236,12 @@ pub(crate) struct Meta {
     /// The restore in progress, if any.
     #[prost(message, optional, tag = "9")]
     pub(crate) restore: Option<Restore>,
-    /// The size of the records at a clean shutdown. If it is absent, opening the state counts them.
+    /// The size of the records. If it is absent, opening the state counts them.
     #[prost(uint64, optional, tag = "10")]
     pub(crate) live_bytes: Option<u64>,
+    /// The machine's boot ID when this was written, if the engine verifies itself.
+    #[prost(bytes = "bytes", optional, tag = "11")]
+    pub(crate) written_in_boot: Option<Bytes>,
 }
 
 impl Meta {

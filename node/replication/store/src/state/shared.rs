@@ -62,6 +62,8 @@ pub(crate) struct Memory {
     pub(crate) replaced: u64,
     pub(crate) generation: Generation,
     pub(crate) position: Position,
+    /// See [`Meta::written_in_boot`].
+    written_in_boot: Option<Bytes>,
     /// The newest entry that may have written one of the server's own (core) rows, such as tokens
     /// and policies.
     pub(crate) core_revision: u64,
@@ -122,6 +124,7 @@ impl Position {
             record_count: self.record_count,
             closed_in_boot: None,
             live_bytes: None,
+            written_in_boot: None,
             restore: self.restore.as_deref().cloned(),
         }
     }
@@ -184,6 +187,7 @@ impl Shared {
             generation,
             core_revision: position.index(),
             position,
+            written_in_boot: engine.was_verified().then(|| Bytes::copy_from_slice(&boot_id)),
             unflushed: false,
             overlay: Overlay::new(engine.batch_bytes()),
             filter: is_empty.then(|| Arc::new(KeyFilter::with_capacity(0))),
@@ -508,8 +512,15 @@ impl Memory {
     /// the newest entry.
     pub(crate) fn freeze(&mut self) {
         if std::mem::take(&mut self.unflushed) {
-            self.overlay.freeze(self.generation, self.position.meta(self.generation));
+            self.overlay.freeze(self.generation, self.meta());
         }
+    }
+
+    /// The metadata of the newest entry, with what the start after a crash needs to skip its scan.
+    pub(crate) fn meta(&self) -> Meta {
+        let written_in_boot = self.written_in_boot.clone();
+        let live_bytes = written_in_boot.is_some().then_some(self.position.live_bytes);
+        Meta { live_bytes, written_in_boot, ..self.position.meta(self.generation) }
     }
 
     /// Makes a fully staged generation the live state. Open views expire. **The caller must hold

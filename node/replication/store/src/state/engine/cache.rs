@@ -122,6 +122,10 @@ impl StateEngine for CachedEngine {
         self.engine.was_closed()
     }
 
+    fn was_verified(&self) -> bool {
+        self.engine.was_verified()
+    }
+
     fn verify(&self, bytes_max: usize) -> Result<Verified, EngineError> {
         self.engine.verify(bytes_max)
     }

@@ -16,7 +16,7 @@ use rustix::fs::{SeekFrom, seek};
 use rustix::io::Errno;
 
 use super::Verified;
-use crate::disk::platform::evict;
+use crate::disk::platform::{evict, prefetch};
 
 /// Invariant: a read never returns a page that has changed on disk since this process wrote or
 /// first read it.
@@ -154,15 +154,26 @@ impl PageFile {
 
     /// Like [`Self::read`], but does not fill the page cache with the zeros of a hole.
     fn read_sparse(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
-        let is_hole = match seek(&self.file, SeekFrom::Data(offset)) {
-            Ok(data) => data >= offset + out.len() as u64,
-            Err(error) => error == Errno::NXIO,
-        };
-        if !is_hole {
+        if !self.is_hole(offset, out.len() as u64) {
             return self.read(offset, out);
         }
         out.fill(0);
         self.compare(offset, out).map_or(Ok(()), |damage| Err(io::Error::other(damage)))
+    }
+
+    /// Asks the kernel to cache the file, in order and without its holes. It is only a hint.
+    pub(super) fn read_ahead(&self) {
+        let offsets = (0..self.len().unwrap_or(0)).step_by(READ_AHEAD_BYTES as usize);
+        for offset in offsets.filter(|offset| !self.is_hole(*offset, READ_AHEAD_BYTES)) {
+            prefetch(&self.file, offset, READ_AHEAD_BYTES);
+        }
+    }
+
+    fn is_hole(&self, offset: u64, bytes: u64) -> bool {
+        match seek(&self.file, SeekFrom::Data(offset)) {
+            Ok(data) => data >= offset + bytes,
+            Err(error) => error == Errno::NXIO,
+        }
     }
 
     pub(super) fn is_damaged(&self) -> bool {
@@ -226,6 +237,8 @@ pub(super) const PAGE_BYTES: u64 = 4 << 10;
 /// Size of each read in [`PageFile::verify`], which blocks writes while it runs.
 const VERIFY_READ_BYTES: usize = 64 << 10;
 const DIGEST_READ_BYTES: usize = 256 << 10;
+/// By default, Linux ignores the rest of a larger request.
+const READ_AHEAD_BYTES: u64 = 128 << 10;
 
 #[cfg(test)]
 mod tests {

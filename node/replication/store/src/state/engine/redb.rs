@@ -8,9 +8,10 @@
 //! pointers share one page copy.
 //!
 //! A snapshot and the Raft log can rebuild the state, so nothing relies on a sync. A killed process
-//! loses the buffered batches, which leaves the engine at an earlier batch boundary. After a
-//! machine crash, opening the state verifies every record against the stored hash of all records.
-//! After a clean shutdown, it only compares the files with the [`close_record`].
+//! loses the buffered batches, which leaves the engine at an earlier batch boundary. Opening
+//! then verifies a chain of checksums: from the tree's root to each page, and from each pointer to
+//! its value. After a machine crash, the state also verifies every record against the stored hash of
+//! all records. After a clean shutdown, opening only compares the files with the [`close_record`].
 
 mod close_record;
 mod reclaim;
@@ -90,8 +91,15 @@ impl RedbEngine {
         let file = Tree::open_file(&directory.join(FILE))?;
         reclaim::remove_copy(directory)?;
         let values = ValueLog::open(directory).map_err(failure)?;
-        // Even without a close record, this sequential read speeds up the random ones that follow.
-        let live_bytes = close_record::read(directory, &digests(&file, &values)?);
+        let live_bytes = match close_record::take(directory) {
+            Some(record) => close_record::check(&record, &digests(&file, &values)?),
+            None => {
+                // The full check reads in key order, which is slow unless the files are cached.
+                file.read_ahead();
+                values.read_ahead();
+                None
+            }
+        };
         let engine = Self {
             directory: directory.to_owned(),
             was_closed: live_bytes.is_some(),
@@ -386,6 +394,10 @@ impl StateEngine for RedbEngine {
 
     fn was_closed(&self) -> bool {
         self.was_closed
+    }
+
+    fn was_verified(&self) -> bool {
+        true
     }
 
     fn verify(&self, bytes_max: usize) -> Result<Verified, EngineError> {

@@ -137,6 +137,29 @@ fn only_a_clean_shutdown_in_this_boot_skips_verification() {
 }
 
 #[test]
+fn after_a_kill_only_a_reboot_or_an_unverified_engine_causes_a_scan() {
+    for kind in KINDS {
+        let directory = tempfile::tempdir().unwrap();
+        let engine = on_disk(kind, &directory);
+        let open = |boot| State::open_in_boot(Arc::clone(&engine), ROOMY, [boot; 16]);
+        let state = open(7).unwrap();
+        replay(&state, &entries(1, 40));
+        state.flush().unwrap();
+        let live_bytes = state.live_bytes();
+        assert_eq!([7, 8].map(|boot| open(boot).unwrap().live_bytes()), [live_bytes; 2]);
+        // A start after a clean shutdown must prepare for a kill too.
+        state.close().unwrap();
+        open(7).unwrap();
+        // The engine's own checksums stay valid, so only the scan notices this.
+        let (at, _) = engine.range(&[1], &[255], 1).unwrap().remove(0);
+        engine.write(vec![(at, None)]).unwrap();
+        let kept = open(7).map(|state| state.live_bytes()).ok();
+        assert_eq!(kept, (kind == EngineKind::Redb).then_some(live_bytes));
+        assert!(matches!(open(8), Err(StateError::Damaged(_))), "another boot");
+    }
+}
+
+#[test]
 fn records_without_metadata_are_refused() {
     let engine = Arc::new(MemoryEngine::new());
     engine.write(vec![(vec![1, 1, 2], Some(vec![0; 20]))]).unwrap();

@@ -68,6 +68,16 @@ fn engine(text: &mut String) {
 }
 
 #[test]
+fn the_metadata_of_a_verified_engine_is_stable() {
+    let directory = tempfile::tempdir().unwrap();
+    let engine = on_disk(EngineKind::Redb, &directory);
+    let state = State::open_in_boot(Arc::clone(&engine), ROOMY, [7; 16]).unwrap();
+    run(&state, &writes(vec![put("a", "value")]));
+    state.flush().unwrap();
+    crate::golden::check("verified_meta.hex", &engine.get(b"\0meta").unwrap().unwrap());
+}
+
+#[test]
 fn the_stored_format_is_stable() {
     let mut text = String::new();
     keys(&mut text);

@@ -19,9 +19,14 @@ pub(super) fn write(directory: &Path, digests: &[u8], live_bytes: &[u64]) -> io:
     fs::write(directory.join(FILE), encode(digests, live_bytes))
 }
 
+/// Reads and deletes the record, so that the start after a crash does not compute digests for it.
+pub(super) fn take(directory: &Path) -> Option<Vec<u8>> {
+    let path = directory.join(FILE);
+    fs::read(&path).ok().inspect(|_| drop(fs::remove_file(&path)))
+}
+
 /// The live size of each segment, if the record describes files with these digests.
-pub(super) fn read(directory: &Path, digests: &[u8]) -> Option<Vec<u64>> {
-    let record = fs::read(directory.join(FILE)).ok()?;
+pub(super) fn check(record: &[u8], digests: &[u8]) -> Option<Vec<u64>> {
     let (numbers, _) = record.split_last_chunk::<SHA256_OUTPUT_LEN>()?;
     let live_bytes = Vec::from_iter(numbers.as_chunks().0.iter().copied().map(u64::from_be_bytes));
     (record == encode(digests, &live_bytes)).then_some(live_bytes)

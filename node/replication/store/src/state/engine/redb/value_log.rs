@@ -134,6 +134,11 @@ impl ValueLog {
         Ok(digests)
     }
 
+    /// See [`PageFile::read_ahead`].
+    pub(super) fn read_ahead(&self) {
+        self.segments().values().for_each(|segment| segment.file.read_ahead());
+    }
+
     /// Deletes the closed segments that have no live value. **The live sizes must include every
     /// appended value that is still needed.**
     pub(super) fn remove_dead(&self) -> io::Result<()> {

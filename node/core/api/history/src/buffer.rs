@@ -17,6 +17,11 @@ use crate::record::{
 /// that it cannot displace the others.
 const BYTES_MAX: usize = 32 << 20;
 
+/// What each namespace with pending records adds to [`BYTES_MAX`], up to [`EXTRA_BYTES_MAX`]. The
+/// records of a busy node then fit until [`NAMESPACE_INTERVAL`] has passed for each namespace.
+const EXTRA_BYTES: usize = 12 << 10;
+const EXTRA_BYTES_MAX: usize = 128 << 20;
+
 /// The memory of a record beyond its encoded size.
 const OVERHEAD_BYTES: usize = 320;
 
@@ -180,10 +185,11 @@ impl Pending {
     /// Reserves memory for a record, and returns its namespace's records. If the record does not
     /// fit, counts it as dropped and returns `None`.
     fn reserve(&mut self, id: NamespaceId, bytes: usize, now_ms: u64) -> Option<&mut Records> {
+        let limit = BYTES_MAX + (self.namespaces.len() * EXTRA_BYTES).min(EXTRA_BYTES_MAX);
         let (records, bytes) = (self.namespaces.entry(id).or_default(), bytes + OVERHEAD_BYTES);
         let needed = self.bytes + records.bytes + bytes;
-        self.is_filling |= needed > BYTES_MAX / 2;
-        if needed > BYTES_MAX {
+        self.is_filling |= needed > limit / 2;
+        if needed > limit {
             records.dropped.merge(Span::at(now_ms));
             metrics::counter!("conclave_access_history_dropped_total").increment(1);
             return None;

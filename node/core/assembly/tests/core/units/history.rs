@@ -192,7 +192,7 @@ fn a_batch_waits_longer_for_thousands_of_namespaces() {
 
 #[test]
 fn a_batch_is_due_at_half_of_the_memory_that_its_namespaces_may_use() {
-    assert_eq!([1, 10_000].map(mib_until_due), [8, 16]);
+    assert_eq!([1, 1_000, 20_000].map(mib_until_due), [8, 22, 80]);
 }
 
 #[test]

@@ -40,7 +40,6 @@ impl TokenOutcome {
             Self::Granted { display_name, auth, issued_ms, is_new_entity }
                 if record.error.is_empty() =>
             {
-                granted = Granted::read(auth);
                 let complete = |auth| AuthPart {
                     display_name,
                     token_issue_time_ms: *issued_ms,
@@ -49,7 +48,11 @@ impl TokenOutcome {
                 };
                 part.auth = part.auth.map(complete);
                 if !logged.entry.is_authenticated() {
-                    record.auth = part.auth.or(Some(complete(granted.part())));
+                    record.auth = part.auth;
+                    if record.auth.is_none() {
+                        granted = Granted::read(auth);
+                        record.auth = Some(complete(granted.part()));
+                    }
                 }
             }
             Self::Invalid if !record.error.is_empty() => record.error = "invalid credentials",

@@ -4,6 +4,7 @@
 //! preloaded library, and full disks the nodes' size limit.
 
 mod links;
+mod refusal;
 mod regions;
 
 use std::time::Duration;
@@ -21,6 +22,7 @@ use crate::seed::Seed;
 use crate::wall_clocks::WallClocks;
 use crate::workloads::disk_full;
 use crate::{cluster, time};
+use refusal::Refused;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, ValueEnum, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -53,6 +55,8 @@ pub(crate) enum Nemesis {
     Promotion,
     /// Cut one direction of one link, while every node must serve
     BrokenLink,
+    /// Close a live leader's peer port; in turn also hold back what it sends, or pause it
+    Refusal,
 }
 
 impl Nemesis {
@@ -90,7 +94,8 @@ impl<'a> Injector<'a> {
             Nemesis::PartitionLeader
             | Nemesis::PartitionOneWay
             | Nemesis::PartitionBridge
-            | Nemesis::BrokenLink => {
+            | Nemesis::BrokenLink
+            | Nemesis::Refusal => {
                 links = Some(crate::links::interpose(cluster, &testbed.admin).await?);
             }
             Nemesis::Clock => {
@@ -164,7 +169,7 @@ impl<'a> Injector<'a> {
             (Nemesis::Upgrade, _) => (Some(round % count), 1),
             (Nemesis::PartitionLeader | Nemesis::PartitionBridge, _) => (Some(leader), minority),
             (Nemesis::Kill | Nemesis::DiskFull | Nemesis::Clock, 1) => (None, count),
-            (_, 0 | 1) => (Some(leader), 1),
+            (Nemesis::Refusal, _) | (_, 0 | 1) => (Some(leader), 1),
             _ => (None, minority),
         };
         let mut targets: Vec<_> = (0..count).collect();
@@ -188,6 +193,9 @@ impl<'a> Injector<'a> {
                 format!("separate {targets} from {others}")
             }
             Nemesis::BrokenLink => format!("cut the link from {targets} to {others}"),
+            Nemesis::Refusal => {
+                format!("refuse connections to {targets}, which {}", Refused::of(fault))
+            }
             Nemesis::Clock => format!("move the clock of {targets}"),
             Nemesis::Membership => format!("remove {targets}"),
             Nemesis::DiskFull => format!("fill the disk of {targets}"),
@@ -212,6 +220,7 @@ impl<'a> Injector<'a> {
                 | Nemesis::BrokenLink => {
                     self.cut(fault, node);
                 }
+                Nemesis::Refusal => self.refuse(fault)?,
                 Nemesis::Clock => self.clocks().set(node, JUMPS_S[(fault.round + index) % 2])?,
                 Nemesis::Membership => self.remove(&node_name(node)).await?,
                 Nemesis::DiskFull => disk_full::set_full(cluster, node, true)?,
@@ -250,6 +259,9 @@ impl<'a> Injector<'a> {
                 full.then(|| format!("{target} reports that it cannot lead"))
             }
             Nemesis::PartitionBridge | Nemesis::BrokenLink => self.relayed_link(fault).await,
+            Nemesis::Refusal if Refused::of(fault) == Refused::Sending => {
+                failed_request(history, start, &fault.others)
+            }
             Nemesis::SlowLink => failed_request(history, start, &fault.others),
             Nemesis::Promotion => {
                 let state = self.testbed.autopilot_state(fault.others[0]).await?;
@@ -276,6 +288,10 @@ impl<'a> Injector<'a> {
                 | Nemesis::PartitionOneWay
                 | Nemesis::PartitionBridge
                 | Nemesis::BrokenLink => {
+                    self.links().heal();
+                }
+                Nemesis::Refusal => {
+                    cluster.signal(node, Signal::CONT)?;
                     self.links().heal();
                 }
                 Nemesis::Clock => self.clocks().set(node, 0)?,

@@ -10,7 +10,7 @@ use std::net::{Ipv4Addr, Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::mpsc::{Receiver, sync_channel};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, Weak};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -24,7 +24,8 @@ pub struct Links {
     network: Arc<Network>,
     /// The `LD_PRELOAD` library that sets a node's source address.
     library: PathBuf,
-    listeners: Vec<SocketAddr>,
+    /// The address of each node's proxy.
+    listeners: BTreeMap<usize, SocketAddr>,
 }
 
 /// The indexes of the sending node and the receiving node.
@@ -41,6 +42,10 @@ struct Faults {
     cuts: BTreeSet<Link>,
     /// The nodes whose inbound connections carry no data.
     blocked: BTreeSet<usize>,
+    /// The nodes whose proxies do not listen.
+    refusing: BTreeSet<usize>,
+    /// The open connections, each with the node that has accepted it.
+    accepted: Vec<(usize, Weak<TcpStream>)>,
     delays: BTreeMap<Link, Duration>,
     throttles: BTreeMap<Link, Throttle>,
     is_closed: bool,
@@ -67,7 +72,7 @@ impl Links {
         if !compiler.status()?.success() {
             return Err(io::Error::other(format!("{} does not compile", source.display())));
         }
-        Ok(Self { network: Arc::default(), library, listeners: Vec::new() })
+        Ok(Self { network: Arc::default(), library, listeners: BTreeMap::new() })
     }
 
     /// Puts a proxy on the peer address of a stopped node, and moves the node's listener behind it.
@@ -129,31 +134,39 @@ impl Links {
         self.network.healed.notify_all();
     }
 
+    /// Closes this node's proxy and the connections through it, as if the node had exited. The
+    /// connections that the node opens still work.
+    pub fn refuse(&self, node: usize) {
+        self.network.lock().refusing.insert(node);
+        // Wakes the thread that waits for a connection.
+        drop(TcpStream::connect(self.listeners[&node]));
+    }
+
     /// Heals the cuts between two nodes.
     pub fn reconnect(&self, one: usize, two: usize) {
         self.network.lock().cuts.retain(|link| ![(one, two), (two, one)].contains(link));
         self.network.healed.notify_all();
     }
 
-    /// Heals every cut and block. Delays stay.
+    /// Heals every cut, block and refusal. Delays stay.
     pub fn heal(&self) {
         self.network.lock().cuts.clear();
         self.network.lock().blocked.clear();
+        self.network.lock().refusing.clear();
         self.network.healed.notify_all();
     }
 
     fn proxy(&mut self, to: usize, listener: TcpListener, upstream: SocketAddr) -> io::Result<()> {
-        self.listeners.push(listener.local_addr()?);
-        let network = self.network.clone();
+        let (address, network) = (listener.local_addr()?, self.network.clone());
+        self.listeners.insert(to, address);
         spawn(move || {
-            while let Ok((peer, address)) = listener.accept()
-                && !network.lock().is_closed
-            {
-                // Connections from other addresses are dropped, because they could bypass a cut.
-                if let Some(from) = (0..NODES_MAX).find(|&it| address.ip() == source_address(it)) {
-                    let network = network.clone();
-                    let _ = spawn(move || drop(network.relay(&peer, upstream, (from, to))));
+            let mut listener = Ok(listener);
+            while let Ok(open) = listener {
+                network.accept(open, to, upstream);
+                if !network.wait_while_refusing(to) {
+                    return;
                 }
+                listener = TcpListener::bind(address);
             }
         })
     }
@@ -164,11 +177,38 @@ impl Drop for Links {
         self.network.lock().is_closed = true;
         self.heal();
         // Wakes the threads that wait for a connection.
-        self.listeners.iter().for_each(|address| drop(TcpStream::connect(address)));
+        self.listeners.values().for_each(|address| drop(TcpStream::connect(address)));
     }
 }
 
 impl Network {
+    /// Relays connections to a node, until it refuses them or the network is closed.
+    #[expect(clippy::needless_pass_by_value, reason = "dropping the listener closes the port")]
+    fn accept(self: &Arc<Self>, listener: TcpListener, to: usize, upstream: SocketAddr) {
+        while let Ok((peer, address)) = listener.accept() {
+            let (peer, mut faults) = (Arc::new(peer), self.lock());
+            if faults.is_closed || faults.refusing.contains(&to) {
+                return;
+            }
+            faults.accepted.retain(|(_, stream)| stream.strong_count() > 0);
+            faults.accepted.push((to, Arc::downgrade(&peer)));
+            // Connections from other addresses are dropped, because they could bypass a cut.
+            if let Some(from) = (0..NODES_MAX).find(|&it| address.ip() == source_address(it)) {
+                let network = self.clone();
+                let _ = spawn(move || drop(network.relay(&peer, upstream, (from, to))));
+            }
+        }
+    }
+
+    /// Closes the connections to a node. Returns whether its proxy must listen again.
+    fn wait_while_refusing(&self, node: usize) -> bool {
+        let mut faults = self.lock();
+        let streams = faults.accepted.extract_if(.., |(to, _)| *to == node);
+        streams.filter_map(|(_, it)| it.upgrade()).for_each(|it| drop(it.shutdown(Shutdown::Both)));
+        let faults = self.healed.wait_while(faults, |faults| faults.refusing.contains(&node));
+        faults.is_ok_and(|faults| !faults.is_closed)
+    }
+
     fn relay(&self, peer: &TcpStream, upstream: SocketAddr, link: Link) -> io::Result<()> {
         let back = (link.1, link.0);
         self.wait_until_healed(link, link.1);

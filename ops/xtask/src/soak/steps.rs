@@ -271,9 +271,9 @@ const RELEASE_BUILD: &str = "build --quiet --locked --release -p conclave-server
 /// Upgrades a cluster under every workload of the fault matrix, and checks each history.
 const UPGRADE_MATRIX: &str = "--nemesis upgrade --nodes 3 --out target/jepsen/upgrades";
 
-/// The faults of regions, with linearizable and with local reads, and the repair of a split.
-const REGION_MATRIX: &str = "--nemesis region-loss,slow-link,switchover,promotion,broken-link \
-    --workload register,revocation,bounded-staleness,repair --out target/jepsen/regions";
+/// The faults of regions and links, with linearizable and with local reads, and the repair of a split.
+const REGION_MATRIX: &str = "--nemesis region-loss,slow-link,switchover,promotion,broken-link,\
+    refusal --workload register,revocation,bounded-staleness,repair --out target/jepsen/regions";
 
 /// The server without any optional engine must still compile.
 const MINIMAL_SERVER: &str = "check --locked -p conclave-server --no-default-features";

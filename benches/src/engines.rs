@@ -1,6 +1,8 @@
 //! Transit, JWT login and database credentials at the leader, over HTTP with TLS, on persistent
 //! connections, with a file audit device on every node.
 
+mod postgres;
+
 use std::time::Duration;
 
 use anyhow::ensure;
@@ -38,23 +40,24 @@ pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<()> {
     let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_RSA_SHA256)?;
     let systems = Systems::start(&arguments.peers, Tuning::default(), 5)?;
     for (_, target) in &systems.targets {
-        prepare(target.api(), &key, &postgres);
+        prepare(target.api(), &key);
+        postgres::prepare(target.api(), &postgres);
     }
     let memory = memory_of_keys(&systems.targets[0].1, arguments.keys).await?;
     let item = json!({"plaintext": STANDARD.encode([7; 256])});
     let batch = json!({"batch_input": vec![&item; 1000]});
     let login = json!({"role": "bench", "jwt": jwt(&key)?});
     let mut rounds = Rounds::new(&arguments.schedule);
-    for (name, method, path, body, clients, goal) in [
-        ("encrypt 256 B", "PUT", "transit/encrypt/bench", item.to_string(), 128, 6.0),
-        ("batch of 1,000", "PUT", "transit/encrypt/bench", batch.to_string(), 4, 4.0),
-        ("JWT login, RS256", "PUT", "auth/jwt/login", login.to_string(), 64, 5.0),
-        ("PostgreSQL credentials", "GET", "database/creds/bench", String::new(), 16, 1.0),
+    for (name, path, body, clients, goal) in [
+        ("encrypt 256 B", "transit/encrypt/bench", item.to_string(), 128, 6.0),
+        ("batch of 1,000", "transit/encrypt/bench", batch.to_string(), 4, 4.0),
+        ("JWT login, RS256", "auth/jwt/login", login.to_string(), 64, 5.0),
     ] {
         let body = Bytes::from(body);
         let series = rounds.alternate(&systems.targets, async |(prefix, target)| {
             let target = target.with_current_leader()?;
-            let client = |connection| Repeat { connection, method, path, body: body.clone() };
+            let client =
+                |connection| Repeat { connection, method: "PUT", path, body: body.clone() };
             let workers = target.nodes[0].workers(clients, client).await?;
             let (name, duration) = (format!("{prefix}{name}"), arguments.schedule.duration());
             load::run(&name, workers, Mode::ClosedLoop, duration, &target.pids).await
@@ -62,6 +65,7 @@ pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<()> {
         let series = series.await?;
         systems.compare_rates(&mut rounds, &series, goal);
     }
+    postgres::compare(&mut rounds, &systems, &postgres, &arguments.schedule).await?;
     println!(
         "\n{} transit keys, each used once: the leader grew by {memory:.0} MiB",
         arguments.keys
@@ -70,27 +74,17 @@ pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<()> {
     rounds.finish()
 }
 
-fn prepare(root: &Api, key: &rcgen::KeyPair, postgres: &Postgres) {
+fn prepare(root: &Api, key: &rcgen::KeyPair) {
     let role = json!({
         "role_type": "jwt", "user_claim": "sub", "bound_audiences": "bench",
         "token_policies": "bench", "token_ttl": "1h",
     });
-    let connection = json!({
-        "plugin_name": "postgresql-database-plugin", "allowed_roles": "*",
-        "connection_url": postgres.connection_url(),
-        "username": Postgres::SUPERUSER, "password": Postgres::PASSWORD,
-    });
-    let create =
-        r#"CREATE ROLE "{{name}}" LOGIN PASSWORD '{{password}}' VALID UNTIL '{{expiration}}'"#;
     for (path, body) in [
         ("sys/mounts/transit", json!({"type": "transit"})),
         ("transit/keys/bench", json!({})),
         ("sys/auth/jwt", json!({"type": "jwt"})),
         ("auth/jwt/config", json!({"jwt_validation_pubkeys": [key.public_key_pem()]})),
         ("auth/jwt/role/bench", role),
-        ("sys/mounts/database", json!({"type": "database"})),
-        ("database/config/bench", connection),
-        ("database/roles/bench", json!({"db_name": "bench", "creation_statements": [create]})),
     ] {
         root.post(path, body);
     }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use anyhow::Context;
+use anyhow::ensure;
 
 use crate::cluster::Cluster;
 use crate::etcd::Etcd;
@@ -26,26 +26,33 @@ pub(crate) struct Arguments {
     etcd: bool,
 }
 
-/// Kills leaders and prints the medians.
+/// Kills leaders, and prints each system's median and worst time.
 pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<()> {
-    println!("kill -9 of the leader to the next write, median of {} in ms:", arguments.kills);
+    let kills = arguments.kills;
+    println!("kill -9 of the leader to the next write, median and worst of {kills} in ms:");
+    let mut cluster = Cluster::start_auto_unseal()?;
+    report("conclaved", &mut cluster, kills).await?;
+    cluster.stop()?;
+    if arguments.etcd {
+        report("etcd", &mut Etcd::start().await?, kills).await?;
+    }
     for (name, program, start) in [
         ("OpenBao", &arguments.openbao, OpenBao::start as fn(&_, _) -> _),
         ("Vault", &arguments.vault, OpenBao::start_unaudited_vault),
     ] {
         let Some(program) = program else { continue };
         for multiplier in [1, 5] {
-            let ms = median_ms(&mut start(program, multiplier)?, arguments.kills).await?;
-            println!("  {name}, performance_multiplier = {multiplier}: {ms:.0}");
+            let name = format!("{name}, performance_multiplier = {multiplier}");
+            report(&name, &mut start(program, multiplier)?, kills).await?;
         }
     }
-    if arguments.etcd {
-        let mut etcd = Etcd::start().await?;
-        println!("  etcd: {:.0}", median_ms(&mut etcd, arguments.kills).await?);
-    }
-    let mut cluster = Cluster::start_auto_unseal()?;
-    println!("  conclaved: {:.0}", median_ms(&mut cluster, arguments.kills).await?);
-    cluster.stop()
+    Ok(())
+}
+
+async fn report(name: &str, cluster: &mut impl Killable, kills: usize) -> anyhow::Result<()> {
+    let times = sorted_times_ms(cluster, kills).await?;
+    println!("  {name}: {:.0}, {:.0}", times[kills / 2], times[kills - 1]);
+    Ok(())
 }
 
 /// A three-node cluster whose nodes can be killed and restarted.
@@ -67,6 +74,11 @@ pub(crate) trait Killable {
 /// The median time from `kill -9` of the leader to the first write that another node acknowledges,
 /// in milliseconds.
 pub(crate) async fn median_ms(cluster: &mut impl Killable, kills: usize) -> anyhow::Result<f64> {
+    Ok(sorted_times_ms(cluster, kills).await?[kills / 2])
+}
+
+async fn sorted_times_ms(cluster: &mut impl Killable, kills: usize) -> anyhow::Result<Vec<f64>> {
+    ensure!(kills > 0, "--kills must be positive");
     let mut times = Vec::new();
     for _ in 0..kills {
         sleep(cluster.settling_time()).await;
@@ -81,7 +93,7 @@ pub(crate) async fn median_ms(cluster: &mut impl Killable, kills: usize) -> anyh
         cluster.restart(leader).await?;
     }
     times.sort_by(f64::total_cmp);
-    times.get(times.len() / 2).copied().context("no leader was killed")
+    Ok(times)
 }
 
 /// Retries a write at two nodes concurrently, until either succeeds.

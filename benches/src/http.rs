@@ -13,7 +13,12 @@ use hyper_util::rt::TokioIo;
 use tokio::net::TcpStream;
 use tokio::task::JoinHandle;
 use tokio_rustls::TlsConnector;
-use tokio_rustls::rustls::pki_types::ServerName;
+use tokio_rustls::rustls::client::Resumption;
+use tokio_rustls::rustls::crypto::aws_lc_rs::default_provider;
+use tokio_rustls::rustls::crypto::{CryptoProvider, SupportedKxGroup};
+use tokio_rustls::rustls::pki_types::pem::PemObject as _;
+use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName};
+use tokio_rustls::rustls::{ClientConfig, RootCertStore};
 
 use crate::load::Worker;
 use crate::runtime;
@@ -49,6 +54,24 @@ impl HttpClient {
         let config = tls_config(api.ca_file().context("the node does not use TLS")?)?;
         let connector = TlsConnector::from(Arc::new(config));
         Ok(Self { api: api.clone(), connector, address: api.authority().parse()? })
+    }
+
+    /// A client that resumes no TLS session, like a new process. It offers `groups` in this order.
+    pub(crate) fn with_full_handshakes(
+        &self,
+        groups: &[&'static dyn SupportedKxGroup],
+    ) -> anyhow::Result<Self> {
+        let mut roots = RootCertStore::empty();
+        let ca_file = self.api.ca_file().context("the node does not use TLS")?;
+        for certificate in CertificateDer::pem_file_iter(ca_file)? {
+            roots.add(certificate?)?;
+        }
+        let provider = CryptoProvider { kx_groups: groups.to_vec(), ..default_provider() };
+        let builder = ClientConfig::builder_with_provider(provider.into());
+        let builder = builder.with_safe_default_protocol_versions()?;
+        let mut config = builder.with_root_certificates(roots).with_no_client_auth();
+        config.resumption = Resumption::disabled();
+        Ok(Self { connector: Arc::new(config).into(), ..self.clone() })
     }
 
     pub(crate) fn with_token(&self, token: &str) -> Self {

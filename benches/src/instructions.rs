@@ -153,20 +153,15 @@ impl Callgrind {
             }},
         }))?;
         let directory = node.directory().display();
-        let mut command = node.command_under(&[
-            &*program("valgrind").to_string_lossy(),
-            "--tool=callgrind",
-            "--instr-atstart=no",
-            // Counting pauses in the tasks that run by the clock, and resumes in the one that sends
-            // and compacts the access history.
-            "--toggle-collect=conclave_runtime::base::Base::spawn_periodic::{{closure}}",
-            "--toggle-collect=conclave_runtime::housekeeping::leases::spawn::{{closure}}",
-            "--toggle-collect=conclave_runtime::housekeeping::scans::spawn::{{closure}}",
-            "--toggle-collect=conclave_runtime::history::HistoryWriter::run_while_unsealed::{{closure}}",
-            "--collect-atstart=yes",
-            &format!("--vgdb-prefix={directory}/vgdb"),
-            &format!("--callgrind-out-file={directory}/profile"),
+        let mut valgrind = vec![program("valgrind").to_string_lossy().into_owned()];
+        valgrind.extend(["--tool=callgrind", "--instr-atstart=no"].map(String::from));
+        valgrind.extend(TOGGLES.as_flattened().iter().map(|it| format!("--toggle-collect={it}")));
+        valgrind.extend([
+            "--collect-atstart=yes".to_owned(),
+            format!("--vgdb-prefix={directory}/vgdb"),
+            format!("--callgrind-out-file={directory}/profile"),
         ]);
+        let mut command = node.command_under(&valgrind);
         // By default, jemalloc trims its thread caches by the clock.
         command.env("_RJEM_MALLOC_CONF", "tcache_gc_incr_bytes:1073741824");
         disable_auxv_query()?;
@@ -227,6 +222,26 @@ fn disable_auxv_query() -> anyhow::Result<()> {
     Ok(seccompiler::apply_filter_all_threads(&BpfProgram::try_from(filter)?)?)
 }
 
+/// Counting pauses in the tasks that run by the clock, and resumes in the one that sends and compacts
+/// the access history. The second name of each is that in builds with Rust's legacy symbol names.
+const TOGGLES: [[&str; 2]; 4] = [
+    [
+        "<conclave_runtime::base::Base>::spawn_periodic::<*>::{closure#0}",
+        "conclave_runtime::base::Base::spawn_periodic::{{closure}}",
+    ],
+    [
+        "conclave_runtime::housekeeping::leases::spawn::{closure#0}",
+        "conclave_runtime::housekeeping::leases::spawn::{{closure}}",
+    ],
+    [
+        "conclave_runtime::housekeeping::scans::spawn::{closure#0}",
+        "conclave_runtime::housekeeping::scans::spawn::{{closure}}",
+    ],
+    [
+        "<conclave_runtime::history::HistoryWriter>::run_while_unsealed::{closure#0}",
+        "conclave_runtime::history::HistoryWriter::run_while_unsealed::{{closure}}",
+    ],
+];
 const PR_GET_AUXV: u64 = 0x4155_5856;
 const NEW: &str = "secret/data/apps/new-+/settings";
 /// Secrets that have as many versions as are kept.

@@ -1,6 +1,7 @@
 //! KV version 2 as applications use it: over persistent HTTPS connections, with a service token
 //! whose policy has 20 rules, and with a file audit device on every node.
 
+mod connections;
 mod history;
 
 use std::slice;
@@ -76,6 +77,8 @@ pub(crate) async fn run(arguments: Arguments) -> anyhow::Result<()> {
         compare_reads(&mut rounds, &benches, &unaudited, &arguments).await?;
         cluster.stop()?;
     }
+    compare_reads_without_default(&mut rounds, &benches, &arguments).await?;
+    connections::compare(&mut rounds, &benches).await?;
     if !arguments.only_reads {
         compare_writes(&mut rounds, &mut benches, &systems.ours, &arguments).await?;
     }
@@ -151,6 +154,27 @@ async fn compare_leader_reads(
     Ok(())
 }
 
+/// Vault merges a token's policies in every request, so a single policy is its best case.
+async fn compare_reads_without_default(
+    rounds: &mut Rounds<'_>,
+    benches: &[Bench],
+    arguments: &Arguments,
+) -> anyhow::Result<()> {
+    const NAME: &str = "read without the default policy";
+    for &clients in arguments.clients.iter().filter(|clients| **clients > 1) {
+        let series = rounds.alternate(benches, async |bench| {
+            bench.measure(NAME, Kind::ReadWithoutDefault, Mode::ClosedLoop, clients, 1).await
+        });
+        let series = series.await?;
+        for (peer, theirs) in benches.iter().zip(&series).skip(1) {
+            let what = format!("{NAME}, to {}'s rate", systems::name(peer.prefix));
+            let goal = at_least(peer.prefix, 3.0);
+            rounds.add_ratio(&what, clients, series[0].rate_ratio_to(theirs), goal);
+        }
+    }
+    Ok(())
+}
+
 fn add_read_ratios(rounds: &mut Rounds<'_>, benches: &[Bench], series: &[Series], clients: usize) {
     for (peer, theirs) in benches.iter().zip(series).skip(1) {
         let (name, rate) = (systems::name(peer.prefix), series[0].rate_ratio_to(theirs));
@@ -201,6 +225,8 @@ async fn compare_writes(
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Kind {
     Read,
+    /// Reads with a token that lacks the `default` policy.
+    ReadWithoutDefault,
     Write,
     /// Reads each secret to count its versions.
     Count,
@@ -212,6 +238,7 @@ struct Bench {
     prefix: &'static str,
     /// Its clients have the service token.
     target: Target,
+    token_without_default: String,
     secrets: usize,
     body: Bytes,
     duration: Duration,
@@ -225,13 +252,16 @@ impl Bench {
         arguments: &Arguments,
     ) -> anyhow::Result<Self> {
         let token = token::create(target.api(), "secret/data/apps/+/settings")?;
+        let token_without_default = token::create_without_default(target.api())?;
         for node in &mut target.nodes {
             *node = node.with_token(&token);
         }
         let body =
             json!({"data": {"payload": "x".repeat(arguments.value_bytes)}}).to_string().into();
         let (duration, versions) = (arguments.schedule.duration(), Arc::default());
-        let bench = Self { prefix, target, secrets: arguments.secrets, body, duration, versions };
+        let secrets = arguments.secrets;
+        let bench =
+            Self { prefix, target, token_without_default, secrets, body, duration, versions };
         let fillers = bench.workers(Kind::Write, FILL_CLIENTS, &bench.target.nodes[..1]).await?;
         load::run_once_each(fillers, bench.secrets).await?;
         load::wait_until_idle(&bench.target.pids).await?;
@@ -246,7 +276,10 @@ impl Bench {
     ) -> anyhow::Result<Vec<KvClient>> {
         let mut workers = Vec::new();
         for node in nodes.iter().cycle().take(clients) {
-            let connection = node.connect().await?;
+            let mut connection = node.connect().await?;
+            if kind == Kind::ReadWithoutDefault {
+                connection.set_token(&self.token_without_default);
+            }
             let (body, versions) = (self.body.clone(), self.versions.clone());
             workers.push(KvClient { connection, kind, secrets: self.secrets, body, versions });
         }
@@ -292,13 +325,13 @@ struct KvClient {
 
 impl Worker for KvClient {
     async fn execute(&mut self, index: usize) -> anyhow::Result<()> {
-        let path = format!("secret/data/apps/{}/settings", index % self.secrets);
+        let path = path(index % self.secrets);
         let body = match self.kind {
-            Kind::Read | Kind::Count => self.connection.ok("GET", &path, Bytes::new()).await?,
             Kind::Write => self.connection.ok("PUT", &path, self.body.clone()).await?,
+            _ => self.connection.ok("GET", &path, Bytes::new()).await?,
         };
         match self.kind {
-            Kind::Read => {}
+            Kind::Read | Kind::ReadWithoutDefault => {}
             Kind::Write => self.versions.record_write(),
             Kind::Count => {
                 let response: Value = serde_json::from_slice(&body)?;
@@ -308,6 +341,10 @@ impl Worker for KvClient {
         }
         Ok(())
     }
+}
+
+fn path(secret: usize) -> String {
+    format!("secret/data/apps/{secret}/settings")
 }
 
 /// The number of clients in the fixed-rate run.

@@ -163,11 +163,16 @@ struct LoadArguments {
     only_writes: bool,
 }
 
+fn main() -> anyhow::Result<()> {
+    conclave_plugin::enable();
+    run()
+}
+
 /// The load runs on one worker thread: it shares its cores with the nodes, and two threads spend
-/// more CPU on the same load. `main` has its own thread, so the test kit's blocking calls do not
+/// more CPU on the same load. This function has its own thread, so the test kit's blocking calls do not
 /// stall the load.
 #[tokio::main(worker_threads = 1)]
-async fn main() -> anyhow::Result<()> {
+async fn run() -> anyhow::Result<()> {
     let arguments = Arguments::parse();
     match arguments.command {
         Some(Command::Agent(arguments)) => agent::run(arguments).await,

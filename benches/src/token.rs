@@ -11,6 +11,12 @@ pub(crate) fn create(root: &Api, secrets: &str) -> anyhow::Result<String> {
     from_response(&root.post("auth/token/create", json!({"policies": ["bench"], "ttl": "24h"})))
 }
 
+/// Creates another token with the policy that [`create`] has written, but without `default`.
+pub(crate) fn create_without_default(root: &Api) -> anyhow::Result<String> {
+    let body = json!({"policies": ["bench"], "ttl": "24h", "no_default_policy": true});
+    from_response(&root.post("auth/token/create", body))
+}
+
 /// A policy of 20 rules, which allows reading and writing these path patterns.
 pub(crate) fn policy(paths: &[&str]) -> String {
     let used = |path| format!(r#"path "{path}" {{ capabilities = ["create", "read", "update"] }}"#);

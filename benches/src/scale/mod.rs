@@ -154,7 +154,10 @@ async fn measure(
     for (enabled, label) in [(false, "without"), (true, "with")] {
         println!("  {label} the access history:");
         cluster.leader()?.api.post(HISTORY_SETTINGS, json!({"enabled": enabled}));
-        requests::measure(cluster, contents, arguments.seconds).await?;
+        // The rate depends on how many batches fall into the measurement.
+        let batches = BATCH_INTERVAL * u32::try_from(2 * contents.with_secrets)?;
+        let spread = if enabled { arguments.seconds.max(batches) } else { arguments.seconds };
+        requests::measure(cluster, contents, arguments.seconds, spread).await?;
     }
     print_resources(cluster).await?;
     println!("  clean stop: {:.1} s", cluster.stop(0)?.as_secs_f64());
@@ -201,4 +204,6 @@ async fn print_resources(cluster: &Cluster) -> anyhow::Result<()> {
 }
 
 const HISTORY_SETTINGS: &str = "sys/config/access-history";
+/// The time between two batches of the access history, for each namespace that is read.
+const BATCH_INTERVAL: Duration = Duration::from_millis(3);
 const IDLE_SAMPLE: Duration = Duration::from_secs(3);

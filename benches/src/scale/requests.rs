@@ -12,10 +12,12 @@ use crate::http::Connection;
 use crate::load::{self, Measurement, Mode, Worker};
 use crate::procfs::cpu_seconds;
 
+/// `spread_duration` is for the reads over all namespaces.
 pub(super) async fn measure(
     cluster: &Cluster,
     contents: &Contents,
     duration: Duration,
+    spread_duration: Duration,
 ) -> anyhow::Result<()> {
     let contents = Arc::new(contents.clone());
     let secret = Bytes::from(json!({"data": contents.data()}).to_string());
@@ -38,6 +40,8 @@ pub(super) async fn measure(
                 load::run_once_each(clients, namespaces).await?;
             }
             let warm_up = run(duration / 2).await?;
+            let duration =
+                if method == "GET" && namespaces > 1 { spread_duration } else { duration };
             let before = cpu_seconds(&cluster.pids())?;
             let Measurement { per_second, p50_ms, p99_ms, errors, .. } = run(duration).await?;
             let errors = errors + warm_up.errors;

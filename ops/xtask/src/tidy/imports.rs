@@ -436,7 +436,7 @@ const TABLE: &[(&str, &[&str])] = &[
         "conclave-benches",
         &[
             "sdk", "proto", "store", "raft", "memory", "barrier", "seal", "mount", "engines",
-            "core", "fakes", "testkit",
+            "core", "fakes", "testkit", "plugin", "system",
         ],
     ),
     (

@@ -1,5 +1,7 @@
 //! Reads and writes through HashiCorp's KV plugin, which runs as an external process.
 
+mod alone;
+
 use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
@@ -15,6 +17,7 @@ use crate::openbao::OpenBao;
 use crate::programs;
 use crate::rounds::{Goal, Rounds, Schedule};
 use crate::target::Target;
+use alone::Alone;
 
 const SECRETS: usize = 1000;
 
@@ -46,9 +49,16 @@ pub(crate) async fn run(Arguments { schedule, clients, vault }: Arguments) -> an
     for (_, target) in &systems {
         prepare(target, &checksum[..64]).await?;
     }
+    let alone = Alone::start(directory.path(), &checksum[..64]).await?;
     let mut rounds = Rounds::new(&schedule);
     for method in ["GET", "PUT"] {
-        let series = rounds.alternate(&systems, async |(prefix, target)| {
+        // `None` is the plugin alone, whose writes would not be durable.
+        let mut hosts = Vec::from_iter(systems.iter().map(Some));
+        hosts.extend((method == "GET").then_some(None));
+        let series = rounds.alternate(&hosts, async |host| {
+            let Some((prefix, target)) = host else {
+                return alone.measure_reads(clients, schedule.duration()).await;
+            };
             let (name, target) =
                 (format!("{prefix}plugin {method}"), target.with_current_leader()?);
             let workers = target.nodes[0]
@@ -56,9 +66,11 @@ pub(crate) async fn run(Arguments { schedule, clients, vault }: Arguments) -> an
                 .await?;
             load::run(&name, workers, Mode::ClosedLoop, schedule.duration(), &target.pids).await
         });
-        if let [ours, theirs] = &series.await?[..] {
-            let title = format!("plugin {method}/s, relative to Vault");
-            rounds.add_ratio(&title, clients, ours.rate_ratio_to(theirs), Goal::AtLeast(1.0));
+        let series = series.await?;
+        for (host, theirs) in hosts.iter().zip(&series).skip(1) {
+            let (peer, goal) = host.map_or(("the plugin alone", 0.8), |_| ("Vault", 1.0));
+            let title = format!("plugin {method}/s, relative to {peer}");
+            rounds.add_ratio(&title, clients, series[0].rate_ratio_to(theirs), Goal::AtLeast(goal));
         }
     }
     drop(vault);
@@ -94,10 +106,14 @@ struct Client {
 impl Worker for Client {
     async fn execute(&mut self, number: usize) -> anyhow::Result<()> {
         let body = match self.method {
-            "PUT" => format!(r#"{{"data":{{"value":"{number:0300}"}}}}"#).into(),
+            "PUT" => secret(number).into(),
             _ => Bytes::new(),
         };
         let path = format!("external/data/{}", number % SECRETS);
         self.connection.ok(self.method, &path, body).await.map(drop)
     }
+}
+
+fn secret(number: usize) -> String {
+    format!(r#"{{"data":{{"value":"{number:0300}"}}}}"#)
 }

@@ -25,7 +25,7 @@ pub async fn tend_problems(
 /// The managed keys that this node cannot use. It does not block. The findings go to other members,
 /// so they have neither a key's name nor the text of its fault, which can name hosts.
 pub fn managed_key_findings(core: &Core) -> Vec<Finding> {
-    let finding = |Unreachable { id, kind, fault, .. }| {
+    let finding = |Unreachable { id, kind, fault }| {
         let detail = match fault {
             Fault::Unavailable(_) | Fault::Unsupported(_) => "the node cannot use the key",
             Fault::WrongPin => "the token rejects the PIN",

@@ -11,7 +11,7 @@ pub const FEATURE_LEVEL: u32 = 7;
 /// Lists the objects of a mount that use a managed key. Must only read.
 pub type BoundKeys = fn(&mut dyn Storage) -> Result<Vec<BoundKey>, EngineError>;
 
-/// The answer of an engine that cannot use managed keys.
+/// The claim of an engine that cannot use managed keys.
 pub const NO_MANAGED_KEYS: Claim<BoundKeys> =
     Claim::NotApplicable("it has no key that signs or encrypts for its callers");
 

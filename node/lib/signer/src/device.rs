@@ -131,7 +131,7 @@ impl<'a> Data<'a> {
 /// Why a call failed. The text names the cause, and holds no secret.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Fault {
-    /// The key cannot be used now: the device is away, denies access, responds with nonsense, or has
+    /// The key cannot be used now: the device is unavailable, denies access, responds with nonsense, or has
     /// lost or disabled the key.
     Unavailable(String),
     /// The device works, but cannot do what this request asks of the key.
@@ -148,6 +148,18 @@ impl fmt::Display for Fault {
             Self::Unavailable(cause) | Self::Unsupported(cause) => f.write_str(cause),
             Self::WrongPin => f.write_str("the token rejected the PIN; write the correct 'pin'"),
             Self::Swapped => f.write_str("the key on the device is not the one that was pinned"),
+        }
+    }
+}
+
+impl Fault {
+    /// Converts the fault of a search for a key that worked when it was pinned. If the key is
+    /// unsuitable now, the device has changed, which is no fault of the request.
+    #[must_use]
+    pub fn of_pinned_key(self) -> Self {
+        match self {
+            Self::Unsupported(cause) => Self::Unavailable(cause),
+            other => other,
         }
     }
 }

@@ -9,7 +9,7 @@
 //!
 //! - A [`ManagedKey`](internal::ManagedKey) returns no signature that its pinned public key does not
 //!   verify, so a key that was swapped on the device signs nothing.
-//! - Every call to a device has a deadline, and few calls wait for a device that is away.
+//! - Every call to a device has a deadline, and few calls wait for a device that is unavailable.
 //! - A [`Device`](internal::Device) has no method that deletes, replaces or exports a key.
 //!
 //! The crate knows no specific device, and nothing of mounts or storage. Engines and key services both

@@ -5,10 +5,12 @@ use std::time::Duration;
 
 use conclave_base::{EngineError, ErrorCode};
 use conclave_ports::Ports;
+use conclave_x509::internal::Verifier;
+use conclave_x509::{Algorithm, PublicKey};
 
 use crate::device::{Call, Device, DeviceKey, Fault};
 
-/// Limits the calls to a device, and remembers whether it is away.
+/// Limits the calls to a device, and remembers whether it is unavailable.
 ///
 /// After a few failures in a row, it lets one call through at a time and fails the others at once. A
 /// device that hangs therefore occupies one of the node's requests, and its return is still noticed.
@@ -19,6 +21,8 @@ pub struct Link {
     pub(crate) device: Arc<dyn Device>,
     ports: Ports,
     health: Mutex<Health>,
+    /// The one for the latest signature.
+    verifier: Mutex<Option<Arc<Verifier>>>,
 }
 
 #[derive(Default)]
@@ -38,6 +42,7 @@ impl Link {
             device,
             ports,
             health: Mutex::default(),
+            verifier: Mutex::default(),
         }
     }
 
@@ -80,27 +85,50 @@ impl Link {
         EngineError::new(code, format!("managed key {:?}: {fault}{origin}", self.name))
     }
 
+    /// Returns `None` if the key has no signatures with `algorithm`.
+    pub(crate) fn verifier(&self, key: &PublicKey, algorithm: Algorithm) -> Option<Arc<Verifier>> {
+        let mut latest = self.verifier.lock().unwrap_or_else(PoisonError::into_inner);
+        if !latest.as_ref().is_some_and(|latest| latest.is_for(key, algorithm)) {
+            *latest = Verifier::new(key, algorithm).map(Arc::new);
+        }
+        latest.clone()
+    }
+
     pub(crate) async fn call<T>(&self, call: Call<'_, T>) -> Result<T, Fault> {
         self.call_within(CALL_TIME_MAX, call).await
     }
 
+    /// Like [`Self::call`], for work that may succeed without the device. It ends no outage.
+    pub(crate) async fn call_locally<T>(&self, call: Call<'_, T>) -> Result<T, Fault> {
+        if self.outage() == Some(Fault::Swapped) {
+            return Err(Fault::Swapped);
+        }
+        self.attempt(CALL_TIME_MAX, call).await
+    }
+
     async fn call_within<T>(&self, limit: Duration, call: Call<'_, T>) -> Result<T, Fault> {
+        let output = self.attempt(limit, call).await?;
+        let mut health = self.health();
+        (health.failures, health.last_fault) = (0, None);
+        Ok(output)
+    }
+
+    /// Records only a failure.
+    async fn attempt<T>(&self, limit: Duration, call: Call<'_, T>) -> Result<T, Fault> {
         let _running = self.admit()?;
         let outcome = self.ports.within(limit, call).await.unwrap_or_else(|_| {
             let seconds = limit.as_secs();
             Err(Fault::Unavailable(format!("the device did not respond within {seconds} s")))
         });
-        let mut health = self.health();
         match &outcome {
-            Ok(_) => (health.failures, health.last_fault) = (0, None),
-            // It may have been refused without a call, so it says nothing of the device.
-            Err(Fault::Unsupported(_)) => {}
+            // A request may have been refused without a call, which says nothing of the device.
+            Ok(_) | Err(Fault::Unsupported(_)) => {}
             Err(fault) => {
+                let mut health = self.health();
                 health.failures = health.failures.saturating_add(1);
                 health.last_fault = Some(fault.clone());
             }
         }
-        drop(health);
         outcome
     }
 

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use conclave_base::EngineError;
+use conclave_x509::internal::Verifier;
 use conclave_x509::{Algorithm, Hash, KeyType, PublicKey};
 use futures::FutureExt;
 use futures::future::try_join;
@@ -85,7 +86,7 @@ impl ManagedKey {
     }
 
     /// Whether this node's last call to the device failed.
-    pub fn is_away(&self) -> bool {
+    pub fn is_unavailable(&self) -> bool {
         self.link.outage().is_some()
     }
 
@@ -107,12 +108,12 @@ impl ManagedKey {
     /// The algorithm does not fit the key, the device fails, or it has signed with another key.
     pub async fn sign(&self, algorithm: Algorithm, data: Data<'_>) -> Result<Vec<u8>, EngineError> {
         self.require(Usage::Sign)?;
-        let public_key = self.check_algorithm(algorithm, data)?;
+        let verifier = self.check_algorithm(algorithm, data)?;
         let signing = async move {
             let signature = self.link.device.sign(&self.pinned, algorithm, data).await?;
             let is_valid = match data {
-                Data::Message(message) => public_key.verify(algorithm, message, &signature),
-                Data::Digest(digest) => public_key.verify_digest(algorithm, digest, &signature),
+                Data::Message(message) => verifier.verify(message, &signature),
+                Data::Digest(digest) => verifier.verify_digest(digest, &signature),
             };
             is_valid.then_some(signature).ok_or_else(|| Fault::Unavailable(BAD_SIGNATURE.into()))
         };
@@ -130,7 +131,7 @@ impl ManagedKey {
         associated_data: &[u8],
     ) -> Result<Vec<u8>, EngineError> {
         self.require(Usage::Encrypt)?;
-        self.check_cipher()?;
+        self.check_cipher(associated_data)?;
         let encrypting = async move {
             let (device, key) = (&self.link.device, &self.pinned);
             let encrypting = device.encrypt(key, plaintext, associated_data);
@@ -143,7 +144,11 @@ impl ManagedKey {
             }
             Ok(ciphertext)
         };
-        self.link.call(encrypting.boxed()).await.map_err(|fault| self.link.error(&fault))
+        let ciphertext = match self.pinned.public_key {
+            Some(_) => self.link.call_locally(encrypting.boxed()).await,
+            None => self.link.call(encrypting.boxed()).await,
+        };
+        ciphertext.map_err(|fault| self.link.error(&fault))
     }
 
     /// Decrypts. Returns `None` if the ciphertext is invalid.
@@ -156,7 +161,7 @@ impl ManagedKey {
         associated_data: &[u8],
     ) -> Result<Option<Plaintext>, EngineError> {
         self.require(Usage::Decrypt)?;
-        self.check_cipher()?;
+        self.check_cipher(associated_data)?;
         let decrypting = async move {
             match self.link.device.decrypt(&self.pinned, ciphertext, associated_data).await? {
                 // A swapped key would reject a valid ciphertext too.
@@ -176,7 +181,7 @@ impl ManagedKey {
     }
 
     async fn check_identity(&self) -> Result<(), Fault> {
-        match self.link.device.find(&self.pinned.version).await? {
+        match self.link.device.find(&self.pinned.version).await.map_err(Fault::of_pinned_key)? {
             None => Err(Fault::Unavailable("the device does not have the key".into())),
             Some(found) if found.public_key == self.pinned.public_key => self.check_value().await,
             Some(_) => Err(Fault::Swapped),
@@ -195,27 +200,31 @@ impl ManagedKey {
         &self,
         algorithm: Algorithm,
         data: Data<'_>,
-    ) -> Result<&PublicKey, EngineError> {
+    ) -> Result<Arc<Verifier>, EngineError> {
         let Some(public_key) = &self.pinned.public_key else {
             return Err(self.unsupported("a symmetric key cannot sign".into()));
         };
         if let Some(only) = self.only_algorithm().filter(|only| *only != algorithm) {
             return Err(self.unsupported(format!("the device signs only with {only}")));
         }
-        if algorithm.hash() == Some(Hash::Sha1) || !public_key.fits(algorithm) {
+        let verifier = self.link.verifier(public_key, algorithm);
+        let Some(verifier) = verifier.filter(|_| algorithm.hash() != Some(Hash::Sha1)) else {
             return Err(self.unsupported(format!("the key cannot sign with {algorithm}")));
-        }
+        };
         match (data, algorithm.hash().map(Hash::digest_bytes)) {
             (Data::Digest(_), None) => Err(self.unsupported("Ed25519 signs no digest".into())),
             (Data::Digest(digest), Some(bytes)) if digest.len() != bytes => {
                 Err(self.unsupported(format!("a digest for {algorithm} has {bytes} bytes")))
             }
-            _ => Ok(public_key),
+            _ => Ok(verifier),
         }
     }
 
-    fn check_cipher(&self) -> Result<(), EngineError> {
+    fn check_cipher(&self, associated_data: &[u8]) -> Result<(), EngineError> {
         match self.pinned.public_key.as_ref().map(PublicKey::key_type) {
+            Some(Some(KeyType::Rsa(_))) if !associated_data.is_empty() => {
+                Err(self.unsupported("an RSA key takes no associated data".into()))
+            }
             None | Some(Some(KeyType::Rsa(_))) => Ok(()),
             _ => Err(self.unsupported("only a symmetric or RSA key can encrypt".into())),
         }

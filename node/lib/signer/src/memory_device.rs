@@ -70,6 +70,12 @@ impl MemoryDevice {
         self.make_key(&mut self.state());
     }
 
+    /// The private key, as an operator who imported it into the device would have it.
+    pub fn pkcs8(&self) -> Vec<u8> {
+        let state = self.state();
+        state.private_key.as_ref().and_then(|key| key.pkcs8().ok()).expect("it has one").to_vec()
+    }
+
     /// Changes how the next calls end.
     pub fn set(&self, presence: Presence) {
         self.state().presence = presence;

@@ -1,6 +1,7 @@
 //! Items for the other crates of this workspace. They are outside the compatibility promise.
 
 use crate::ocsp::{self, Answer, CertId};
+pub use crate::public_key::Verifier;
 pub use crate::signed::{Signatory, Unsigned};
 use crate::{Certificate, CertificateRequest, CertificateTemplate, CrlEntry, CrlTemplate};
 use crate::{Extension, Result};

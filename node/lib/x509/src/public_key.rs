@@ -1,6 +1,6 @@
 //! Public keys and signature verification.
 
-use aws_lc_rs::signature::{self, UnparsedPublicKey, VerificationAlgorithm};
+use aws_lc_rs::signature::{self, ParsedPublicKey, UnparsedPublicKey, VerificationAlgorithm};
 use der::asn1::{BitString, UintRef};
 use der::{Any, Decode, Encode};
 use x509_cert::spki::{AlgorithmIdentifierOwned, SubjectPublicKeyInfoOwned};
@@ -129,21 +129,6 @@ impl PublicKey {
         })
     }
 
-    /// Like [`verify`](Self::verify), for the message's digest.
-    pub fn verify_digest(&self, algorithm: Algorithm, digest: &[u8], signature: &[u8]) -> bool {
-        let verify = || {
-            let key =
-                UnparsedPublicKey::new(verifier(self.key_type()?, algorithm)?, self.as_bytes());
-            key.verify_digest(&algorithm.hash()?.import(digest).ok()?, signature).ok()
-        };
-        verify().is_some()
-    }
-
-    /// Whether a key of this type has signatures with `algorithm`.
-    pub fn fits(&self, algorithm: Algorithm) -> bool {
-        self.key_type().and_then(|key_type| verifier(key_type, algorithm)).is_some()
-    }
-
     pub(crate) fn can_verify(&self) -> bool {
         !matches!(self.key_type(), None | Some(KeyType::Rsa(..2048 | 8193..)))
     }
@@ -154,6 +139,37 @@ impl PublicKey {
         Hash::Sha1
             .resized_digest(message, Hash::Sha384)
             .is_ok_and(|digest| key.verify_digest(&digest, signature).is_ok())
+    }
+}
+
+/// A public key that is prepared for one algorithm. With RSA, that is much of a verification's cost.
+pub struct Verifier {
+    key: PublicKey,
+    algorithm: Algorithm,
+    parsed: ParsedPublicKey,
+}
+
+impl Verifier {
+    /// Returns `None` if the key has no signatures with `algorithm`.
+    pub fn new(key: &PublicKey, algorithm: Algorithm) -> Option<Self> {
+        let parsed = ParsedPublicKey::new(verifier(key.key_type()?, algorithm)?, key.as_bytes());
+        Some(Self { key: key.clone(), algorithm, parsed: parsed.ok()? })
+    }
+
+    /// Whether it was made from these.
+    pub fn is_for(&self, key: &PublicKey, algorithm: Algorithm) -> bool {
+        self.algorithm == algorithm && self.key == *key
+    }
+
+    /// See [`PublicKey::verify`].
+    pub fn verify(&self, message: &[u8], signature: &[u8]) -> bool {
+        self.parsed.verify_sig(message, signature).is_ok()
+    }
+
+    /// Like [`Self::verify`], for the message's digest.
+    pub fn verify_digest(&self, digest: &[u8], signature: &[u8]) -> bool {
+        let digest = self.algorithm.hash().and_then(|hash| hash.import(digest).ok());
+        digest.is_some_and(|digest| self.parsed.verify_digest_sig(&digest, signature).is_ok())
     }
 }
 

@@ -90,8 +90,8 @@ impl Ca {
     }
 
     /// Whether its key is on a device that it cannot use, or that failed this node's last call.
-    pub(crate) fn is_away(&self, cx: &mut Context<'_>) -> bool {
-        !self.key.open(cx).is_ok_and(|key| key.as_managed().is_none_or(|key| !key.is_away()))
+    pub(crate) fn is_unavailable(&self, cx: &mut Context<'_>) -> bool {
+        !self.key.open(cx).is_ok_and(|key| key.as_managed().is_none_or(|key| !key.is_unavailable()))
     }
 
     pub(crate) fn authority_key_id(&self) -> Result<Extension> {

@@ -78,11 +78,15 @@ impl CaKey {
     ) -> Result<T> {
         let Self::Managed { anonymous, .. } = self else { return signing.await };
         let (earlier, _waiting) = (anonymous.fetch_add(1, Ordering::Relaxed), Waiting(anonymous));
-        let signed = if earlier < ANONYMOUS_MAX { signing.await.ok() } else { None };
-        signed.ok_or_else(|| {
-            let message = "the CA's managed key is unavailable; `conclave doctor` shows the cause";
-            EngineError::new(ErrorCode::Unavailable, message)
-        })
+        let signed = if earlier < ANONYMOUS_MAX { Some(signing.await) } else { None };
+        let advice = match signed {
+            Some(Err(EngineError { code: ErrorCode::Unavailable, .. })) => "`conclave doctor`",
+            Some(Err(error)) if error.code != ErrorCode::Internal => "issuing with a token",
+            Some(outcome) => return outcome,
+            None => return Err(EngineError::new(ErrorCode::Unavailable, BUSY)),
+        };
+        let message = format!("the CA's managed key is unavailable; {advice} shows the cause");
+        Err(EngineError::new(ErrorCode::Unavailable, message))
     }
 }
 
@@ -108,3 +112,4 @@ pub(crate) fn bound_keys(storage: &mut dyn Storage) -> Result<Vec<BoundKey>> {
 
 /// A quarter of the calls that may wait for one key.
 const ANONYMOUS_MAX: usize = 64;
+const BUSY: &str = "the CA's managed key is unavailable, because too many requests wait for it";

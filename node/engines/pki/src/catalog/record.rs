@@ -194,6 +194,10 @@ impl CatalogRecord {
                 existing.is_managed || !is_managed,
                 "key {id} is a software copy of the managed key; generate a new key on the device"
             );
+            ensure!(
+                is_managed || !existing.is_managed,
+                "key {id} is this key on a device; to use it in software, import it into another mount"
+            );
             // The same key may be registered under a new name.
             if is_managed {
                 cx.store(&key_row(id), &row)?;

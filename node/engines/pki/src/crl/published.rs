@@ -1,4 +1,4 @@
-//! The stored CRLs of managed keys, which every node can serve while a key's device is away.
+//! The stored CRLs of managed keys, which every node can serve while a key's device is unavailable.
 //!
 //! ```text
 //! published/due                        exists in a mount with managed keys; whether the job is scheduled
@@ -101,14 +101,18 @@ pub(crate) async fn job(mut cx: Context<'_>) -> Result<()> {
     let mut wanted = wanted(cx)?;
     // This reads no revocation, so it succeeds even if the attempt that signed had a conflict.
     let upload = cache.upload().clone();
-    if let Some((series, crl)) =
-        upload.filter(|(series, _)| wanted.iter().any(|it| it.series == *series))
+    // Another leader may have stored a newer one meanwhile.
+    let is_wanted = |(series, crl): &(Series, SignedCrl)| {
+        let is_newer = |copy: &Saved| copy.number > crl.number;
+        wanted.iter().any(|it| it.series == *series && !it.stored.as_ref().is_some_and(is_newer))
+    };
+    if let Some((series, crl)) = upload.filter(is_wanted)
         && store_part(cx, series, &crl)?
     {
         return Ok(());
     }
-    // A key that is away must not hold up the others.
-    wanted.sort_by_key(|it| (it.is_away, it.stored.as_ref().map(|copy| copy.number)));
+    // A key that is unavailable must not hold up the others.
+    wanted.sort_by_key(|it| (it.is_unavailable, it.stored.as_ref().map(|copy| copy.number)));
     for Wanted { series, ca, stored, .. } in &wanted {
         let content = Content::load(cx, *series)?;
         if !stored.as_ref().is_some_and(|copy| content.is(copy.number, copy.this_update)) {
@@ -135,7 +139,7 @@ pub(crate) async fn job(mut cx: Context<'_>) -> Result<()> {
 pub(crate) struct Wanted {
     series: Series,
     pub(crate) ca: Ca,
-    pub(crate) is_away: bool,
+    pub(crate) is_unavailable: bool,
     stored: Option<Saved>,
 }
 
@@ -164,25 +168,26 @@ pub(crate) fn wanted(cx: &mut Context<'_>) -> Result<Vec<Wanted>> {
         };
         for kind in [Kind::Full].into_iter().chain(has_delta.then_some(Kind::Delta)) {
             let (series, ca) = ((issuer.authority, kind), Ca::of(cx, signer.clone())?);
-            let (is_away, stored) = (ca.is_away(cx), Head::load(cx, series)?.stored);
-            wanted.push(Wanted { series, ca, is_away, stored });
+            let (is_unavailable, stored) = (ca.is_unavailable(cx), Head::load(cx, series)?.stored);
+            wanted.push(Wanted { series, ca, is_unavailable, stored });
         }
     }
     Ok(wanted)
 }
 
-/// Warns if a key is known to be away, so that its CRL stays as it is.
+/// Warns if a key is known to be unavailable, so that its CRL stays as it is.
 pub(crate) fn outage_warning(cx: &mut Context<'_>) -> Result<Option<String>> {
     if !cx.storage().contains(DUE)? {
         return Ok(None);
     }
-    let away = wanted(cx)?.into_iter().filter(|it| it.is_away);
-    let names = BTreeSet::from_iter(away.filter_map(|it| Some(it.ca.key.binding()?.name.clone())));
+    let unavailable = wanted(cx)?.into_iter().filter(|it| it.is_unavailable);
+    let names =
+        BTreeSet::from_iter(unavailable.filter_map(|it| Some(it.ca.key.binding()?.name.clone())));
     let text = "the last signed CRL is served until these managed keys are available again";
     Ok((!names.is_empty()).then(|| format!("{text}: {}", Vec::from_iter(names).join(", "))))
 }
 
-/// Asks each device for its key, so that [`outage_warning`] is current.
+/// Probes each device, so that [`outage_warning`] is current.
 pub(crate) async fn probe(cx: &mut Context<'_>) -> Result<()> {
     let full = wanted(cx)?.into_iter().filter(|it| it.kind() == Kind::Full);
     let keys = Vec::from_iter(full.filter_map(|it| it.ca.key.open(cx).ok()));

@@ -1,4 +1,4 @@
-//! Chooses the CRL for a request: the current one, or the last one while its key is away.
+//! Chooses the CRL for a request: the current one, or the last one while its key is unavailable.
 
 use conclave_mount::Context;
 
@@ -23,11 +23,11 @@ pub(crate) async fn current(
     let ca = Ca::of(cx, issuer)?;
     let last = if ca.key.binding().is_some() { newest(cx, &content, &cache)? } else { None };
     let signing = async {
-        let _turn = cache.wait_to_sign(content.series).await;
-        // The key may have failed for the request that had the turn before.
+        let _lock = cache.wait_to_sign(content.series).await;
+        // The key may have failed for the request that held the lock before.
         match (content.cached(&cache), &last) {
             (Some(crl), _) => Ok(crl),
-            (None, Some(last)) if ca.is_away(cx) => Ok(last.clone()),
+            (None, Some(last)) if ca.is_unavailable(cx) => Ok(last.clone()),
             (None, _) => content.sign(cx, &ca, &cache).await,
         }
     };

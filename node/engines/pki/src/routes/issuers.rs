@@ -10,7 +10,7 @@ use serde_json::json;
 
 use crate::catalog::chain::CHAIN_MAX;
 use crate::catalog::{CRL_SIGNING, ISSUING, OCSP_SIGNING, READ_ONLY};
-use crate::catalog::{Catalog, Issuer, IssuerRecord, IssuerSettings, IssuerUpdate, deleted};
+use crate::catalog::{CaKey, Catalog, Issuer, IssuerRecord, IssuerSettings, IssuerUpdate, deleted};
 use crate::error::{Result, ensure, gone, invalid};
 use crate::fields::{listing, warning};
 use crate::store::revocations;
@@ -86,6 +86,7 @@ async fn write(mut cx: Context<'_>, body: IssuerUpdate) -> Result<Response> {
     settings.urls().check()?;
     normalize_usage(&mut settings, &issuer)?;
     normalize_algorithm(&mut settings, &issuer)?;
+    check_device_algorithm(&mut cx, &settings, &issuer)?;
     let fits = settings.manual_chain.len() <= CHAIN_MAX;
     ensure!(fits, "manual_chain may have at most {CHAIN_MAX} issuers");
     for (index, link) in settings.manual_chain.iter_mut().enumerate() {
@@ -125,6 +126,23 @@ fn normalize_algorithm(settings: &mut IssuerSettings, issuer: &Issuer) -> Result
     let unfit = || invalid!("revocation_signature_algorithm is unknown or does not fit the key");
     settings
         .set_revocation_algorithm(settings.revocation_algorithm().filter(fits).ok_or_else(unfit)?);
+    Ok(())
+}
+
+/// Refuses a new algorithm that the issuer's device would not use.
+fn check_device_algorithm(
+    cx: &mut Context<'_>,
+    settings: &IssuerSettings,
+    issuer: &Issuer,
+) -> Result<()> {
+    let before = issuer.record.settings.revocation_algorithm();
+    let Some(new) = settings.revocation_algorithm().filter(|new| Some(*new) != before) else {
+        return Ok(());
+    };
+    if !issuer.key_id.is_empty() {
+        let used = CaKey::load(cx, &issuer.key_id)?.open(cx)?.algorithm(new);
+        ensure!(used == new, "revocation_signature_algorithm: the device signs only with {used}");
+    }
     Ok(())
 }
 

@@ -76,7 +76,7 @@ impl NewKey {
         Ok((catalog.add_key(cx, &key, name)?, key.into()))
     }
 
-    /// Warns if the request names a managed key, but its path asks for another type.
+    /// Warns if the request names a managed key, but its path specifies another type.
     pub(super) fn unused_managed_key(&self, cx: &Context<'_>) -> Vec<String> {
         let is_unused = |field| cx.param("exported") != MANAGED && given(field).is_some();
         let fields = [

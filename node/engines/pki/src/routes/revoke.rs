@@ -128,7 +128,8 @@ async fn rotate(mut cx: Context<'_>) -> Result<Response> {
     published::probe(&mut cx).await?;
     crl::rotate(&mut cx)?;
     let warnings = Vec::from_iter(published::outage_warning(&mut cx)?);
-    Ok(Response { warnings, ..rotated(cx).await? })
+    let response = Response::json(&json!({"success": warnings.is_empty()}))?;
+    Ok(Response { warnings, ..response })
 }
 
 async fn rotated(_: Context<'_>) -> Result<Response> {
@@ -165,7 +166,7 @@ fn status(mut cx: Context<'_>) -> Result<Json<Status>> {
         is_delta: crl.kind() == crl::Kind::Delta,
         next_update: crl.next_update().unwrap_or(0),
         next_update_rfc3339: crl.next_update().map(rfc3339).unwrap_or_default(),
-        is_key_available: !crl.is_away,
+        is_key_available: !crl.is_unavailable,
     });
     let error =
         cx.job_failure(published::JOB)?.map(|failure| failure.last_error).unwrap_or_default();

@@ -164,7 +164,7 @@ fn the_kms_routes_need_one_registered_asymmetric_key() {
 }
 
 #[test]
-fn while_the_device_is_away_revocations_are_recorded_and_the_last_crl_is_served() {
+fn while_the_device_is_unavailable_revocations_are_recorded_and_the_last_crl_is_served() {
     let device = p256();
     let (mut pki, root) = mount(&device);
     let [first, second] = [pki.issue("300d"), pki.issue("300d")];
@@ -211,8 +211,13 @@ fn while_the_device_is_away_revocations_are_recorded_and_the_last_crl_is_served(
 fn a_rotation_checks_the_device() {
     let device = p256();
     let (mut pki, _) = mount(&device);
-    let mut rotate =
-        || block_on(pki.0.respond(Operation::Read, "crl/rotate", &Value::Null)).unwrap().warnings;
+    let mut rotate = || {
+        let response =
+            block_on(pki.0.respond(Operation::Read, "crl/rotate", &Value::Null)).unwrap();
+        let data: Value = serde_json::from_slice(&response.data.unwrap()).unwrap();
+        assert_eq!(data["success"], response.warnings.is_empty());
+        response.warnings
+    };
     remove(&device);
     assert!(rotate()[0].contains("the last signed CRL is served"));
     device.set(Presence::Present);
@@ -236,13 +241,13 @@ fn a_swapped_key_signs_nothing() {
 }
 
 #[test]
-fn a_key_that_is_away_does_not_hold_up_the_crl_of_another() {
-    let (away, present) = (p256(), p256());
-    let (mut pki, _) = mount(&away);
+fn a_key_that_is_unavailable_does_not_hold_up_the_crl_of_another() {
+    let (unavailable, present) = (p256(), p256());
+    let (mut pki, _) = mount(&unavailable);
     register(&mut pki, "other", &present);
     pki.post("root/generate/kms", root_fields("other"));
     let leaf = certificate(&pki.post("issuer/other/issue/any", json!({"common_name": "a.test"})));
-    remove(&away);
+    remove(&unavailable);
     pki.revoke(&leaf);
     for _ in 0..4 {
         block_on(pki.0.advance(Duration::from_secs(5)));
@@ -288,6 +293,42 @@ fn a_large_crl_is_stored_in_parts_and_replaced_only_when_it_is_complete() {
     forget(&mut pki);
     let crl = pki.crl("crl");
     assert!(crl.entries.len() == 14_000 && crl.is_signed_by(&root));
+}
+
+#[test]
+fn a_node_that_leads_again_keeps_the_newer_crl_of_another_leader() {
+    let device = p256();
+    let (mut pki, _) = mount(&device);
+    let [first, second, third] = [(); 3].map(|()| pki.issue("1h"));
+    pki.revoke(&first);
+    pki.advance(5);
+    let cache_of_first_leader = std::mem::take(&mut pki.0.services.cache);
+    pki.revoke(&second);
+    settle(&mut pki);
+    pki.0.services.cache = cache_of_first_leader;
+    remove(&device);
+    pki.revoke(&third);
+    block_on(pki.0.advance(Duration::from_secs(5)));
+    forget(&mut pki);
+    assert!(lists(&pki.crl("crl"), &second));
+}
+
+#[test]
+fn an_algorithm_that_the_device_would_not_use_is_refused() {
+    let device = MemoryDevice::empty(Some(KeyType::P256), Some(Algorithm::Ecdsa(Hash::Sha256)));
+    device.replace_key();
+    let (mut pki, _) = mount(&device);
+    let body = |name| json!({"issuer_name": "hsm", "revocation_signature_algorithm": name});
+    pki.rejects("issuer/hsm", body("ECDSAWithSHA384"), "the device signs only with");
+    pki.post("issuer/hsm", body("ECDSAWithSHA256"));
+}
+
+#[test]
+fn the_private_key_of_a_managed_key_is_not_imported() {
+    let device = p256();
+    let (mut pki, _) = mount(&device);
+    let pem = conclave_x509::pem::encode("PRIVATE KEY", &device.pkcs8());
+    pki.rejects("keys/import", json!({"pem_bundle": pem}), "is this key on a device");
 }
 
 #[test]

@@ -53,22 +53,22 @@ impl Devices {
         &self,
         number: u64,
         options: &CipherOptions,
-        sealed: &[u8],
+        ciphertext: &[u8],
     ) -> Result<Secret, EngineError> {
         let in_software = self.ring.decrypt(number, |version| match version.kind() {
             Kind::Managed => Err(EngineError::invalid(AEAD_FAILURE)),
             Kind::Rsa(_) if version.binding().is_some() => Err(EngineError::invalid(RSA_FAILURE)),
-            _ => version.decrypt(options, sealed.to_vec()),
+            _ => version.decrypt(options, ciphertext.to_vec()),
         });
         let Err(rejection) = in_software else { return in_software };
         let mut versions = Vec::from_iter(self.ring.candidates(number));
         versions.retain(|version| version.binding().is_some() && version.kind().encrypts());
         // Few ciphertexts wait for the device of a twin that they do not belong to.
-        versions.sort_by_key(|version| self.key(version).is_ok_and(ManagedKey::is_away));
+        versions.sort_by_key(|version| self.key(version).is_ok_and(ManagedKey::is_unavailable));
         let mut untried = Vec::new();
         for version in versions {
             let outcome = match self.cipher(version, options) {
-                Ok(key) => key.decrypt(sealed, &options.associated).await,
+                Ok(key) => key.decrypt(ciphertext, &options.associated).await,
                 Err(error) => Err(error),
             };
             match outcome {

@@ -135,7 +135,7 @@ impl<I: Item> Batch<I> {
         Box::pin(async move {
             let Self { items, is_batch, warnings } = self;
             let mut outcomes = Vec::with_capacity(items.len());
-            // A device that has been away gets only one call at a time, until one succeeds.
+            // A device that has been unavailable gets only one call at a time, until one succeeds.
             let (mut rest, mut width) = (items.as_slice(), 1);
             while let Some(part) = rest.chunks(width).next() {
                 let calls = Vec::from_iter(part.iter().map(|item| operation(&devices, item)));

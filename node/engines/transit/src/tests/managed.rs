@@ -28,7 +28,7 @@ pub(super) fn managed(name: &str) -> Value {
     json!({"type": "managed_key", "managed_key_name": name})
 }
 
-pub(super) fn away() -> Presence {
+pub(super) fn unavailable() -> Presence {
     Presence::Failing(Fault::Unavailable("no token".into()))
 }
 
@@ -249,7 +249,7 @@ fn an_outage_fails_a_batch_after_one_call_and_verification_continues() {
     let item =
         |n: usize| json!({"input": if n == 1 { "!" } else { DATA }, "reference": n.to_string()});
     let batch = json!({"batch_input": Vec::from_iter((0..40).map(item))});
-    device.set(away());
+    device.set(unavailable());
     for _ in 0..4 {
         let calls = device.calls();
         assert_eq!(

@@ -9,7 +9,7 @@ use conclave_mount::{Context, EngineError, Entry, ListPage, Storage, StorageErro
 use conclave_x509::KeyType;
 use prost::bytes::Bytes;
 
-use super::managed::{away, managed, register};
+use super::managed::{managed, register, unavailable};
 use super::*;
 use crate::key::trash::DeletedKeys;
 
@@ -204,7 +204,7 @@ fn a_managed_and_a_software_key_of_one_name_both_decrypt() {
             let rewrapped = new.post("rewrap/k", text.clone())["ciphertext"].take();
             assert_eq!(new.post("decrypt/k", json!({"ciphertext": rewrapped}))["plaintext"], DATA);
         }
-        device.set(away());
+        device.set(unavailable());
         let statuses = sealed.each_ref().map(|text| new.send("POST", "decrypt/k", text).0);
         assert_eq!(statuses, if is_old_managed { [503, 200] } else { [200, 503] });
     }

@@ -12,10 +12,11 @@ use conclave_x509::{Algorithm, Hash, KeyType, PublicKey};
 use futures::lock::Mutex;
 use serde_json::{Value, json};
 
+use super::unnamed::{Unnamed, UnnamedKeys};
 use super::{Client, DEFAULT_REGION};
 use crate::remote::{
-    Fields, Found, GENERATION_PATIENCE, Outcome, Service, Shape, bad_public_key, digest_bits,
-    is_host_label, unavailable, unsupported, word,
+    Fields, Found, GENERATION_WAIT_MAX, Outcome, Service, Shape, bad_public_key, digest_bits,
+    identifier, is_host_label, unavailable, unsupported,
 };
 use crate::{binary, plaintext};
 
@@ -25,13 +26,11 @@ pub(crate) struct AwsKey {
     /// An alias, a key ID, or the ARN of either.
     name: String,
     shape: Shape,
-    /// The ID of a generated key that has no alias yet. The next attempt uses it instead of leaving
-    /// another key behind.
-    unnamed: Mutex<Option<String>>,
+    unnamed: Unnamed,
 }
 
 impl AwsKey {
-    pub(crate) fn new(fields: &Fields<'_>) -> Result<Self, String> {
+    pub(crate) fn new(fields: &Fields<'_>, unnamed: &UnnamedKeys) -> Result<Self, String> {
         let name = key_name(fields)?;
         let is_ambient = ["access_key", "secret_key", "session_token"]
             .iter()
@@ -62,7 +61,7 @@ impl AwsKey {
             role: fields.optional("role_arn").map(|arn| (arn.to_owned(), String::new())),
             session: Some(Mutex::default()),
         };
-        Ok(Self { client, region, name, shape, unnamed: Mutex::default() })
+        Ok(Self { client, region, name, shape, unnamed: unnamed.of(fields.settings) })
     }
 
     async fn call(&self, operation: &str, body: Value) -> Result<Value, Error> {
@@ -72,9 +71,9 @@ impl AwsKey {
     }
 
     /// Repeats a call that names a new key, until the key has been replicated.
-    async fn call_patiently(&self, operation: &str, body: Value) -> Result<Value, Error> {
+    async fn call_with_retries(&self, operation: &str, body: Value) -> Result<Value, Error> {
         let attempt = || self.call(operation, body.clone());
-        self.client.cloud.retry(GENERATION_PATIENCE, |error| error.code == NOT_FOUND, attempt).await
+        self.client.cloud.retry(GENERATION_WAIT_MAX, |error| error.code == NOT_FOUND, attempt).await
     }
 
     /// The `KeyId` of a version. A key of another account needs its ARN.
@@ -108,12 +107,13 @@ impl Service for AwsKey {
             response => response?,
         };
         let metadata = &response["KeyMetadata"];
-        let (state, spec) = (word(metadata, "KeyState")?, word(metadata, "KeySpec")?);
+        let (state, spec) = (identifier(metadata, "KeyState")?, identifier(metadata, "KeySpec")?);
         if !matches!(state, "Enabled" | "Updating") {
             return Err(unavailable(format!("the key's state in AWS KMS is {state}")));
         }
-        let version = if self.name.contains("alias/") { word(metadata, "KeyId")? } else { "" };
-        let usage = word(metadata, "KeyUsage")?;
+        let version =
+            if self.name.contains("alias/") { identifier(metadata, "KeyId")? } else { "" };
+        let usage = identifier(metadata, "KeyUsage")?;
         let (signs, decrypts) = (usage == "SIGN_VERIFY", usage == "ENCRYPT_DECRYPT");
         if !signs && !decrypts {
             return Err(unsupported(format!("a key for {usage} can neither sign nor encrypt")));
@@ -149,11 +149,11 @@ impl Service for AwsKey {
                 let description = format!("Conclave managed key {}", self.name);
                 let body = json!({"KeySpec": spec, "KeyUsage": usage, "Description": description});
                 let response = self.call("CreateKey", body).await?;
-                unnamed.insert(word(&response["KeyMetadata"], "KeyId")?.to_owned()).clone()
+                unnamed.insert(identifier(&response["KeyMetadata"], "KeyId")?.to_owned()).clone()
             }
         };
         let alias = json!({"AliasName": self.name, "TargetKeyId": id});
-        match self.call_patiently("CreateAlias", alias).await {
+        match self.call_with_retries("CreateAlias", alias).await {
             Ok(_) => *unnamed = None,
             // Another node was faster, and its key is used.
             Err(error) if error.code == "AlreadyExistsException" => {}
@@ -162,7 +162,7 @@ impl Service for AwsKey {
             }
         }
         drop(unnamed);
-        self.call_patiently("DescribeKey", json!({"KeyId": self.name})).await?;
+        self.call_with_retries("DescribeKey", json!({"KeyId": self.name})).await?;
         self.find("").await
     }
 

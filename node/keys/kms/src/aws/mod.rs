@@ -2,6 +2,7 @@
 
 mod device;
 mod seal;
+mod unnamed;
 
 use conclave_cloud::aws::{self, Credentials, Identity, Service};
 use conclave_cloud::{Cloud, Error};
@@ -10,6 +11,7 @@ use serde_json::Value;
 
 pub(crate) use device::AwsKey;
 pub(crate) use seal::AwsKms;
+pub(crate) use unnamed::UnnamedKeys;
 
 struct Client {
     cloud: Cloud,

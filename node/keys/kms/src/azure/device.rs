@@ -13,8 +13,8 @@ use serde_json::{Value, json};
 use super::Client;
 use crate::formats::ecdsa_der;
 use crate::remote::{
-    Fields, Found, Outcome, Service, Shape, bad_public_key, digest_bits, is_host_label, is_word,
-    mismatch, unavailable, unsupported, word,
+    Fields, Found, Outcome, Service, Shape, bad_public_key, digest_bits, identifier, is_host_label,
+    is_identifier, mismatch, unavailable, unsupported,
 };
 use crate::{binary, plaintext};
 
@@ -58,7 +58,7 @@ impl AzureKey {
             },
         };
         let version = fields.get("key_version").to_owned();
-        if !version.is_empty() && !is_word(&version) {
+        if !version.is_empty() && !is_identifier(&version) {
             return Err("'key_version' must be the last segment of the key's identifier".into());
         }
         let key_type = fields.get("key_type").to_lowercase();
@@ -84,12 +84,12 @@ impl AzureKey {
     /// Reads a key bundle.
     fn describe(&self, bundle: &Value) -> Outcome<Found> {
         let jwk = &bundle["key"];
-        let version = text(jwk, "kid")?.rsplit('/').next().filter(|version| is_word(version));
+        let version = text(jwk, "kid")?.rsplit('/').next().filter(|version| is_identifier(version));
         let version = version.ok_or_else(|| unavailable("'kid' in the response is malformed"))?;
         if bundle["attributes"]["enabled"] == false {
             return Err(unavailable(format!("version {version} of the key is disabled in Azure")));
         }
-        let kind = word(jwk, "kty")?;
+        let kind = identifier(jwk, "kty")?;
         let family = kind.strip_suffix("-HSM").unwrap_or(kind);
         if self.needs_hsm && family == kind {
             return Err(mismatch("key_type", kind));
@@ -222,7 +222,7 @@ impl Service for AzureKey {
 
 /// The curve and the uncompressed point of a JSON Web Key, whose coordinates may lack leading zeros.
 fn point(jwk: &Value) -> Outcome<(KeyType, Vec<u8>)> {
-    let curve = match word(jwk, "crv")? {
+    let curve = match identifier(jwk, "crv")? {
         "P-256" => KeyType::P256,
         "P-384" => KeyType::P384,
         "P-521" => KeyType::P521,

@@ -11,8 +11,8 @@ use serde_json::{Value, json};
 
 use super::Client;
 use crate::remote::{
-    Fields, Found, GENERATION_PATIENCE, Outcome, Service, digest_bits, is_host_label, mismatch,
-    public_key_from_pem, unavailable, unsupported, word,
+    Fields, Found, GENERATION_WAIT_MAX, Outcome, Service, digest_bits, identifier, is_host_label,
+    mismatch, public_key_from_pem, unavailable, unsupported,
 };
 use crate::{binary, plaintext};
 
@@ -96,7 +96,7 @@ impl GcpKey {
             error.code = PENDING.into();
             Err(error)
         };
-        self.client.cloud.retry(GENERATION_PATIENCE, |error| error.code == PENDING, attempt).await
+        self.client.cloud.retry(GENERATION_WAIT_MAX, |error| error.code == PENDING, attempt).await
     }
 }
 
@@ -108,7 +108,8 @@ impl Service for GcpKey {
             Err(error) if error.code == "NOT_FOUND" => return Ok(None),
             response => response?,
         };
-        let (state, algorithm) = (word(&response, "state")?, word(&response, "algorithm")?);
+        let (state, algorithm) =
+            (identifier(&response, "state")?, identifier(&response, "algorithm")?);
         if state != "ENABLED" {
             return Err(unavailable(format!(
                 "the state of version {version} in Cloud KMS is {state}"
@@ -116,7 +117,7 @@ impl Service for GcpKey {
         }
         for (field, wanted, actual) in [
             ("algorithm", &self.algorithm, algorithm),
-            ("protection_level", &self.protection_level, word(&response, "protectionLevel")?),
+            ("protection_level", &self.protection_level, identifier(&response, "protectionLevel")?),
         ] {
             if wanted.as_ref().is_some_and(|wanted| wanted != actual) {
                 return Err(mismatch(field, actual));

@@ -23,10 +23,13 @@ pub(crate) use fields::{Fields, is_host_label};
 pub(crate) use shape::Shape;
 
 /// Creates the client for a registered key, without contacting its service.
-pub(crate) fn open(settings: &DeviceSettings<'_>) -> Result<Arc<dyn Device>, String> {
+pub(crate) fn open(
+    settings: &DeviceSettings<'_>,
+    unnamed: &aws::UnnamedKeys,
+) -> Result<Arc<dyn Device>, String> {
     let fields = Fields::new(settings);
     match settings.kind {
-        "awskms" => aws::AwsKey::new(&fields).map(Remote::device),
+        "awskms" => aws::AwsKey::new(&fields, unnamed).map(Remote::device),
         "azurekeyvault" => azure::AzureKey::new(&fields).map(Remote::device),
         "gcpckms" => gcp::GcpKey::new(&fields).map(Remote::device),
         "transit" => transit::TransitKey::new(&fields).map(Remote::device),
@@ -99,7 +102,7 @@ impl<S: Service> Remote<S> {
         if let Some(found) = last.filter(|found| found.key == *key) {
             return Ok(found);
         }
-        match self.look_up(&key.version).await? {
+        match self.look_up(&key.version).await.map_err(Fault::of_pinned_key)? {
             Some(found) if found.key.public_key == key.public_key => Ok(found),
             Some(_) => Err(Fault::Swapped.into()),
             None => Err(unavailable("the service does not have the key")),
@@ -151,7 +154,6 @@ impl<S: Service> Device for Remote<S> {
             if plaintext.is_empty() && !S::ENCRYPTS_EMPTY {
                 return Err(unsupported("the service cannot encrypt an empty plaintext"));
             }
-            check_associated_data(key, associated_data)?;
             self.require_decryption(key).await?;
             match &key.public_key {
                 Some(public_key) => Ok(rsa_oaep_encrypt(public_key, Hash::Sha256, plaintext)?),
@@ -167,7 +169,6 @@ impl<S: Service> Device for Remote<S> {
         associated_data: &'a [u8],
     ) -> Call<'a, Option<Plaintext>> {
         call(async move {
-            check_associated_data(key, associated_data)?;
             self.require_decryption(key).await?;
             let rsa = key.public_key.as_ref().and_then(PublicKey::key_type);
             let modulus_bytes = rsa.map(|rsa| rsa.bits().div_ceil(8) as usize);
@@ -205,13 +206,13 @@ pub(crate) fn mismatch(field: &str, actual: &str) -> Failure {
 }
 
 /// A constant of the provider's API, such as a key's state. It is safe in a message and in a URL.
-pub(crate) fn word<'a>(object: &'a Value, field: &str) -> Result<&'a str, Error> {
-    let word = Some(text(object, field)?).filter(|word| is_word(word));
-    word.ok_or_else(|| Error::other(format!("'{field}' in the response is malformed")))
+pub(crate) fn identifier<'a>(object: &'a Value, field: &str) -> Result<&'a str, Error> {
+    let identifier = Some(text(object, field)?).filter(|identifier| is_identifier(identifier));
+    identifier.ok_or_else(|| Error::other(format!("'{field}' in the response is malformed")))
 }
 
-pub(crate) fn is_word(text: &str) -> bool {
-    (1..=WORD_BYTES_MAX).contains(&text.len())
+pub(crate) fn is_identifier(text: &str) -> bool {
+    (1..=IDENTIFIER_BYTES_MAX).contains(&text.len())
         && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte))
 }
 
@@ -230,17 +231,10 @@ pub(crate) fn digest_bits(hash: Hash) -> usize {
     hash.digest_bytes() * 8
 }
 
-fn check_associated_data(key: &DeviceKey, associated_data: &[u8]) -> Outcome<()> {
-    if key.public_key.is_some() && !associated_data.is_empty() {
-        return Err(unsupported("an RSA key takes no associated data"));
-    }
-    Ok(())
-}
-
 fn call<'a, T>(work: impl Pending<T> + 'a) -> Call<'a, T> {
     work.map_err(|Failure(fault)| fault).boxed()
 }
 
 /// How long each step of a generation waits for the new key.
-pub(crate) const GENERATION_PATIENCE: Duration = Duration::from_secs(20);
-const WORD_BYTES_MAX: usize = 64;
+pub(crate) const GENERATION_WAIT_MAX: Duration = Duration::from_secs(20);
+const IDENTIFIER_BYTES_MAX: usize = 64;

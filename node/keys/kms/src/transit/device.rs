@@ -14,8 +14,8 @@ use serde_json::{Value, json};
 
 use super::{Client, NO_SUCH_KEY};
 use crate::remote::{
-    Fields, Found, Outcome, Service, bad_public_key, digest_bits, mismatch, public_key_from_pem,
-    unavailable, unsupported, word,
+    Fields, Found, Outcome, Service, bad_public_key, digest_bits, identifier, mismatch,
+    public_key_from_pem, unavailable, unsupported,
 };
 use crate::{binary, plaintext};
 
@@ -105,7 +105,7 @@ impl Service for TransitKey {
             Err(error) if error.code == NO_SUCH_KEY => return Ok(None),
             response => response?,
         };
-        let kind = word(&data, "type")?;
+        let kind = identifier(&data, "type")?;
         if self.key_type.as_ref().is_some_and(|wanted| wanted != kind) {
             return Err(mismatch("key_type", kind));
         }

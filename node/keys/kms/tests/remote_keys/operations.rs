@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use conclave_base::ErrorCode;
+use conclave_kms::internal::KeyDevices;
 use conclave_signer::internal::{Data, Fault};
 use conclave_x509::{Algorithm, KeyType};
 use serde_json::json;
@@ -92,7 +93,7 @@ async fn a_request_that_the_service_would_refuse_is_no_outage() {
         let key = generate(Arc::new(Services::default()).device(kind, fields)).await.key;
         let error = key.encrypt(&vec![0; bytes], &[]).await.unwrap_err();
         assert!(error.message.contains(cause), "{error}");
-        assert_eq!((error.code, key.is_away()), (ErrorCode::InvalidRequest, false));
+        assert_eq!((error.code, key.is_unavailable()), (ErrorCode::InvalidRequest, false));
     }
     let device = Arc::new(Services::default()).device("awskms", json!({"key_type": "ed25519"}));
     let key = generate(device).await.key;
@@ -111,15 +112,21 @@ async fn aws_assumes_its_role_once() {
 #[tokio::test]
 async fn aws_names_the_same_key_after_a_failed_attempt() {
     let services = Arc::new(Services::default());
-    let device = services.device("awskms", json!({"key_type": "ecdsa", "kms_key": "alias/ca"}));
+    let (node, own) = (KeyDevices::new([]), json!({"key_type": "ecdsa", "kms_key": "alias/ca"}));
+    let device = || {
+        let layers = [&crate::support::fields("awskms"), &own];
+        crate::support::open_with(&node, services.clone(), "", "awskms", &layers).unwrap()
+    };
     services.state().failure =
         Some(("CreateAlias", 400, json!({"__type": "AccessDeniedException"})));
-    let Err(Fault::Unavailable(cause)) = device.generate().await else { panic!("it has an alias") };
+    let Err(Fault::Unavailable(cause)) = device().generate().await else {
+        panic!("it has an alias")
+    };
     assert!(
         cause.contains("has no alias: CreateAlias") && cause.contains("AccessDenied"),
         "{cause}"
     );
-    let pinned = generate(device).await;
+    let pinned = generate(device()).await;
     assert_eq!(services.count("CreateKey"), 1);
     let account = "arn:aws:kms:eu-west-1:123456789012";
     for name in ["ca_1".to_owned(), format!("{account}:key/ca_1"), format!("{account}:alias/ca")] {

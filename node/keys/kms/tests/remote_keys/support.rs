@@ -83,6 +83,17 @@ pub(crate) fn open(
     kind: &str,
     layers: &[&Value],
 ) -> Result<Arc<dyn Device>, String> {
+    open_with(&KeyDevices::new([]), network, namespace_path, kind, layers)
+}
+
+/// Like [`open`], on a node that may have opened the key before.
+pub(crate) fn open_with(
+    devices: &KeyDevices,
+    network: Arc<dyn Network>,
+    namespace_path: &str,
+    kind: &str,
+    layers: &[&Value],
+) -> Result<Arc<dyn Device>, String> {
     let all = BTreeMap::from_iter(layers.iter().flat_map(|layer| layer.as_object().unwrap()));
     let set =
         all.into_iter().filter_map(|(name, it)| Some((name.clone(), it.as_str()?.to_owned())));
@@ -90,7 +101,7 @@ pub(crate) fn open(
     let (name, namespace_id) = ("ca", [7; 16]);
     let settings =
         DeviceSettings { kind, name, fields, namespace_id, namespace_path, network, ports };
-    KeyDevices::new([]).open(&settings)
+    devices.open(&settings)
 }
 
 /// A pinned key.
@@ -165,7 +176,7 @@ impl Pinned {
         for invalid in [&ciphertext[..], &[], &[0; 7000]] {
             assert_eq!(key.decrypt(invalid, data).await.unwrap(), None);
         }
-        assert!(!key.is_away());
+        assert!(!key.is_unavailable());
     }
 }
 

@@ -29,7 +29,7 @@ struct StoredCrl {
 }
 
 /// Finds the CAs of a namespace whose CRL could not be replaced, or expires within a day while its
-/// key is away. It runs **without authorization**.
+/// key is unavailable. It runs **without authorization**.
 pub async fn expiring_crls(
     kernel: &Kernel,
     namespace: NamespaceId,
@@ -49,9 +49,9 @@ pub async fn expiring_crls(
         crls.sort_by(|a, b| (&a.issuer_id, a.next_update).cmp(&(&b.issuer_id, b.next_update)));
         crls.dedup_by(|next, first| next.issuer_id == first.issuer_id);
         // A key that responds can still refuse to sign, and its failure holds up the others.
-        let is_any_away = crls.iter().any(|crl| !crl.is_key_available);
+        let is_any_unavailable = crls.iter().any(|crl| !crl.is_key_available);
         crls.retain(|crl| match crl.is_key_available {
-            true => !error.is_empty() && !is_any_away,
+            true => !error.is_empty() && !is_any_unavailable,
             false => !error.is_empty() || crl.expiry_ms() < wall_ms + DAY_MS,
         });
         for crl in crls {

@@ -19,11 +19,7 @@ use super::record::{KeyRecord, Pin};
 /// A key that this node's last call did not reach.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Unreachable {
-    /// The key's namespace.
-    pub namespace: NamespaceId,
-    /// Its API path in that namespace.
-    pub path: String,
-    /// Its UUID, which reveals nothing about it.
+    /// The key's UUID, which reveals nothing about it.
     pub id: String,
     /// The type of its device.
     pub kind: String,
@@ -54,7 +50,6 @@ struct Entry {
     write_id: String,
     id: String,
     kind: String,
-    path: String,
     /// An error means that this node cannot use the settings, perhaps for lack of their library.
     link: Result<Arc<Link>, String>,
     /// Set once the probe has seen the key pinned.
@@ -116,12 +111,10 @@ pub(super) fn fault(kernel: &Kernel, namespace: NamespaceId, record: &KeyRecord)
 pub fn unreachable(kernel: &Kernel) -> Vec<Unreachable> {
     let links = attachment::<Links>(kernel);
     let state = links.lock();
-    let failing = state.entries.iter().filter_map(|((namespace, _), entry)| {
-        let Entry { id, kind, path, .. } = entry;
-        let (id, kind, path) = (id.clone(), kind.clone(), path.clone());
-        Some(Unreachable { namespace: *namespace, path, id, kind, fault: entry.fault()? })
-    });
-    failing.collect()
+    let failing = |entry: &Entry| {
+        Some(Unreachable { fault: entry.fault()?, id: entry.id.clone(), kind: entry.kind.clone() })
+    };
+    state.entries.values().filter_map(failing).collect()
 }
 
 /// Starts the probes that are due, and drops the clients of deleted keys. Every node calls it
@@ -236,7 +229,6 @@ impl State {
             write_id: record.write_id.clone(),
             id: record.id.clone(),
             kind: record.kind.clone(),
-            path: record.path(),
             link: links.open(kernel, namespace, record),
             probed: None,
             probed_at: None,
@@ -306,7 +298,7 @@ fn named(record: &KeyRecord, cause: &str) -> String {
 
 /// Clouds charge for each call.
 const PROBE_INTERVAL: Duration = Duration::from_secs(60);
-/// For a key that is away.
+/// For a key that is unavailable.
 const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 /// The probes that one call starts.
 const PROBES_MAX: usize = 16;

@@ -132,7 +132,7 @@ fn another_key(record: &KeyRecord) -> Error {
     ))
 }
 
-/// Pins the key, or checks that the settings still reach the pinned one. A device that is away is
+/// Pins the key, or checks that the settings still reach the pinned one. A device that is unavailable is
 /// only returned as an error, so that settings can be written before it is ready.
 async fn check(
     cx: &Context<'_>,

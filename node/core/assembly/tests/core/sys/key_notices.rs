@@ -41,7 +41,7 @@ fn purge(bench: &Bench, path: &str) -> String {
     warnings(bench, Operation::Write, &format!("sys/trash/purge/{path}"))
 }
 
-fn away() -> Presence {
+fn unavailable() -> Presence {
     Presence::Failing(Fault::Unavailable("hsm.example is down".into()))
 }
 
@@ -50,7 +50,7 @@ fn a_nodes_finding_has_no_name_and_no_cause() {
     let (bench, devices) = bench();
     register(&bench, "payroll");
     assert_eq!(managed_key_findings(&bench.core), []);
-    devices.get("payroll").set(away());
+    devices.get("payroll").set(unavailable());
     bench.write("sys/managed-keys/pkcs11/payroll/test/sign", &json!({})).unwrap_err();
     let findings = managed_key_findings(&bench.core);
     let text = format!("{findings:?}");
@@ -65,7 +65,7 @@ fn a_crl_that_cannot_be_signed_is_a_problem_until_its_key_returns() {
     let (issuer, run_jobs) = (add_root(&bench), || (0..3).for_each(|_| bench.tend_after(2)));
     let detail = || Listed::of(&bench, "").get("crl_expiring").detail.clone();
     let expected = ["job_failing :pki/".to_owned(), format!("crl_expiring :{issuer}")];
-    devices.get("ca").set(away());
+    devices.get("ca").set(unavailable());
     run_jobs();
     assert_eq!(listed(&bench, ""), expected);
     assert!(detail().contains(r#""main" could not be stored, and its managed key "ca""#));
@@ -77,7 +77,7 @@ fn a_crl_that_cannot_be_signed_is_a_problem_until_its_key_returns() {
         assert_eq!(listed(&bench, ""), NONE);
     };
     repair();
-    devices.get("ca").set(away());
+    devices.get("ca").set(unavailable());
     for (hours, verb) in [(65, "expires at"), (10, "expired at")] {
         bench.advance_clock_s(hours * 3600);
         run_jobs();

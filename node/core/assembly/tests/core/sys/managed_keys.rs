@@ -90,7 +90,7 @@ fn assert_refused(result: Result<Value, Error>, cause: &str) {
     assert!(error.code == ErrorCode::InvalidRequest && error.message.contains(cause), "{error:?}");
 }
 
-fn away() -> Presence {
+fn unavailable() -> Presence {
     Presence::Failing(Fault::Unavailable("the token is removed".into()))
 }
 
@@ -165,12 +165,12 @@ fn bad_settings_are_refused_and_change_nothing() {
 }
 
 #[test]
-fn another_version_is_refused_even_while_the_device_is_away() {
+fn another_version_is_refused_even_while_the_device_is_unavailable() {
     let ((bench, devices), path) = (bench(), "sys/managed-keys/transit/ca");
     bench.write(path, &json!({"key_version": 1, "allow_generate_key": true})).unwrap();
     let select = || bench.write(path, &json!({"key_version": 2}));
     assert_refused(select(), "another key than the one that is pinned");
-    devices.get("2").set(away());
+    devices.get("2").set(unavailable());
     assert_eq!(code(select()), ErrorCode::Unavailable);
     assert_eq!(bench.read(path).unwrap()["key_version"], "1");
 }
@@ -179,7 +179,7 @@ fn another_version_is_refused_even_while_the_device_is_away() {
 fn a_key_whose_device_is_not_ready_is_pinned_at_its_first_use() {
     let (bench, devices) = bench();
     let (device, body) = (devices.get("ca"), json!({"key_label": "ca", "any_mount": true}));
-    device.set(away());
+    device.set(unavailable());
     assert!(warnings(&bench, KEY, &body).contains("the token is removed"));
     let error = generate_root(&bench, "pki").unwrap_err();
     assert!(
@@ -288,7 +288,7 @@ fn a_deleted_registration_returns_from_the_trash_or_by_registering_the_same_key(
 }
 
 #[test]
-fn the_probe_notices_a_key_that_is_away_swapped_or_deleted() {
+fn the_probe_notices_a_key_that_is_unavailable_swapped_or_deleted() {
     for name in ["ca", "aes"] {
         let ((bench, devices), path) = (bench(), format!("sys/managed-keys/pkcs11/{name}"));
         let faults = || {
@@ -300,9 +300,11 @@ fn the_probe_notices_a_key_that_is_away_swapped_or_deleted() {
         register(&bench, name);
         test_key(&bench, &path).unwrap();
         assert!(faults().is_empty());
-        devices.get(name).set(away());
+        devices.get(name).set(unavailable());
         assert_eq!(faults(), ["the token is removed"]);
         assert_eq!(bench.read(&path).unwrap()["device_error"], "the token is removed");
+        devices.get(name).set(Presence::Failing(Fault::Unsupported("it has another type".into())));
+        assert_eq!(faults(), ["it has another type"]);
         devices.get(name).set(Presence::Present);
         assert!(faults().is_empty());
         devices.get(name).replace_key();
@@ -311,6 +313,20 @@ fn the_probe_notices_a_key_that_is_away_swapped_or_deleted() {
         bench.delete(&path).unwrap();
         assert!(faults().is_empty());
     }
+}
+
+#[test]
+fn rsa_encryption_ends_no_outage_and_stops_for_a_swapped_key() {
+    let (bench, device) = (Bench::new(), MemoryDevice::with_key(Some(KeyType::Rsa(2048))));
+    let key = device.register("data", &bench.ports);
+    device.set(unavailable());
+    finish(key.probe()).unwrap_err();
+    device.set(Presence::Present);
+    finish(key.encrypt(b"a", &[])).unwrap();
+    assert!(key.is_unavailable());
+    device.replace_key();
+    assert_eq!(finish(key.probe()), Err(Fault::Swapped));
+    assert_eq!(finish(key.encrypt(b"a", &[])).unwrap_err().code, ErrorCode::Unavailable);
 }
 
 #[test]
@@ -336,7 +352,7 @@ fn few_calls_wait_for_a_device_that_hangs() {
     assert!(failure().contains("did not respond") && device.calls() == calls);
     drop(trial);
     device.set(Presence::Present);
-    assert!(finish(start()).is_ok() && !key.is_away());
+    assert!(finish(start()).is_ok() && !key.is_unavailable());
 }
 
 #[test]

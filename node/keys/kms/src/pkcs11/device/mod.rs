@@ -43,7 +43,7 @@ impl Device for TokenKey {
     fn generate(&self) -> Call<'_, DeviceKey> {
         Box::pin(async move {
             let der = self.call(Operation::Generate, Vec::new(), &[]).await?;
-            self.describe(&der.ok_or_else(|| self.nonsense())?)
+            self.describe(&der.ok_or_else(|| self.invalid_response())?)
         })
     }
 
@@ -66,7 +66,7 @@ impl Device for TokenKey {
                 Algorithm::Ecdsa(_) => signature.and_then(|fixed| ecdsa_der(&fixed)),
                 _ => signature,
             };
-            signature.ok_or_else(|| self.nonsense())
+            signature.ok_or_else(|| self.invalid_response())
         })
     }
 
@@ -77,7 +77,6 @@ impl Device for TokenKey {
         associated_data: &'a [u8],
     ) -> Call<'a, Vec<u8>> {
         Box::pin(async move {
-            check_associated_data(key, associated_data)?;
             if let Some(public_key) = &key.public_key {
                 self.check_decryption(public_key).await?;
                 return rsa_oaep_encrypt(public_key, self.oaep_hash, plaintext);
@@ -87,7 +86,7 @@ impl Device for TokenKey {
                 return Err(Fault::Unsupported(cause));
             }
             let ciphertext = self.call(Operation::EncryptGcm, plaintext.into(), associated_data);
-            ciphertext.await?.ok_or_else(|| self.nonsense())
+            ciphertext.await?.ok_or_else(|| self.invalid_response())
         })
     }
 
@@ -98,7 +97,6 @@ impl Device for TokenKey {
         associated_data: &'a [u8],
     ) -> Call<'a, Option<Plaintext>> {
         Box::pin(async move {
-            check_associated_data(key, associated_data)?;
             if ciphertext.len() > CIPHERTEXT_BYTES_MAX {
                 return Ok(None);
             }
@@ -120,7 +118,8 @@ impl TokenKey {
         let request = Zeroizing::new(request);
         let response = self.client.call(&request, |_| async { Vec::new() }).await;
         let response = Zeroizing::new(response.map_err(|error| self.fault(error))?);
-        let outcome = Response::decode(&response[..]).map_err(|_| self.nonsense())?.into_outcome();
+        let outcome =
+            Response::decode(&response[..]).map_err(|_| self.invalid_response())?.into_outcome();
         if outcome == Err(Fault::WrongPin) {
             self.login.is_rejected.store(true, Ordering::Relaxed);
         }
@@ -142,24 +141,17 @@ impl TokenKey {
 
     fn describe(&self, der: &[u8]) -> Result<DeviceKey, Fault> {
         let public_key = (!der.is_empty()).then(|| PublicKey::from_der(der));
-        let public_key = public_key.transpose().map_err(|_| self.nonsense())?;
+        let public_key = public_key.transpose().map_err(|_| self.invalid_response())?;
         Ok(DeviceKey { public_key, ..DeviceKey::default() })
     }
 
-    fn nonsense(&self) -> Fault {
+    fn invalid_response(&self) -> Fault {
         self.fault("sent an invalid response")
     }
 
     fn fault(&self, event: impl std::fmt::Display) -> Fault {
         Fault::Unavailable(format!("the process of the PKCS#11 library {:?} {event}", self.library))
     }
-}
-
-fn check_associated_data(key: &DeviceKey, associated_data: &[u8]) -> Result<(), Fault> {
-    if key.public_key.is_some() && !associated_data.is_empty() {
-        return Err(Fault::Unsupported("an RSA key takes no associated data".into()));
-    }
-    Ok(())
 }
 
 /// A child's response has at most 64 KiB.

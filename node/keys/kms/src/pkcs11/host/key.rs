@@ -119,8 +119,7 @@ impl Key {
         match last_search {
             Search::Found(number, handle) if number == login.number => Ok(handle),
             _ => self.search(login, session).map_err(|failure| match failure {
-                // The key worked when it was pinned, so this is no fault of the request.
-                Failure::Refused(fault) => Failure::Refused(Fault::Unavailable(fault.to_string())),
+                Failure::Refused(fault) => Failure::Refused(fault.of_pinned_key()),
                 other => other,
             }),
         }

@@ -80,7 +80,7 @@ pub struct Progress {
 #[non_exhaustive]
 pub enum Error {
     /// A request to the source failed.
-    #[error("source: {0}")]
+    #[error("source: {}", of_source(.0))]
     Source(conclave_sdk::Error),
     /// A request to the target failed.
     #[error("target: {0}")]
@@ -128,6 +128,17 @@ pub enum Error {
     /// The system has no randomness for a password.
     #[error("cannot generate a password: {0}")]
     Random(getrandom::Error),
+}
+
+/// The SDK's advice on an unknown CA names the settings of the target.
+fn of_source(error: &conclave_sdk::Error) -> String {
+    let text = error.to_string();
+    match text.split_once("unknown authority;") {
+        Some((start, _)) => {
+            format!("{start}unknown authority; specify its CA with -source-ca-cert")
+        }
+        None => text,
+    }
 }
 
 /// Copies the namespace of `source` and its descendants to that of `target`, then verifies them.

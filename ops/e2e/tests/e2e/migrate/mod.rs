@@ -61,3 +61,10 @@ fn get(api: &Api, name: &str) -> Value {
 fn text(value: &Value) -> &str {
     value.as_str().expect("a string")
 }
+
+#[test]
+fn an_unknown_ca_of_the_source_is_reported_with_the_flag_of_the_source() {
+    let (source, target) = (Cluster::start_with(1, &[], ""), Cluster::start(1));
+    let [_, error] = output(migrate(&source.api(), &target, &[]), 2);
+    assert!(error.trim_end().ends_with("specify its CA with -source-ca-cert"), "{error}");
+}

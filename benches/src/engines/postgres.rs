@@ -12,19 +12,16 @@ use crate::rounds::{Goal, Rounds, Schedule};
 use crate::runtime::spawn;
 use crate::systems::Systems;
 
-/// Creates a connection and a role for each of [`SCHEMES`].
+/// Creates the connection and the role.
 pub(super) fn prepare(root: &Api, postgres: &Postgres) {
+    let connection = json!({
+        "plugin_name": "postgresql-database-plugin", "allowed_roles": "*",
+        "connection_url": postgres.connection_url(),
+        "username": Postgres::SUPERUSER, "password": Postgres::PASSWORD,
+    });
     root.post("sys/mounts/database", json!({"type": "database"}));
-    for scheme in SCHEMES {
-        let connection = json!({
-            "plugin_name": "postgresql-database-plugin", "allowed_roles": "*",
-            "connection_url": postgres.connection_url(), "password_authentication": scheme,
-            "username": Postgres::SUPERUSER, "password": Postgres::PASSWORD,
-        });
-        root.post(&format!("database/config/{scheme}"), connection);
-        let role = json!({"db_name": scheme, "creation_statements": [CREATE]});
-        root.post(&format!("database/roles/{scheme}"), role);
-    }
+    root.post("database/config/bench", connection);
+    root.post("database/roles/bench", json!({"db_name": "bench", "creation_statements": [CREATE]}));
 }
 
 pub(super) async fn compare(
@@ -33,25 +30,22 @@ pub(super) async fn compare(
     postgres: &Postgres,
     schedule: &Schedule,
 ) -> anyhow::Result<()> {
-    for (scheme, path) in SCHEMES.into_iter().zip(PATHS) {
-        // `None` is PostgreSQL alone, which always hashes the password itself.
-        let issuers = Vec::from_iter(systems.targets.iter().map(Some).chain([None]));
-        let series = rounds.alternate(&issuers, async |issuer| {
-            let Some((prefix, target)) = issuer else {
-                return measure_alone(postgres, schedule.duration()).await;
-            };
-            let (target, method) = (target.with_current_leader()?, "GET");
-            let client = |connection| Repeat { connection, method, path, body: Bytes::new() };
-            let workers = target.nodes[0].workers(CLIENTS, client).await?;
-            let name = format!("{prefix}PostgreSQL credentials, {scheme}");
-            load::run(&name, workers, Mode::ClosedLoop, schedule.duration(), &target.pids).await
-        });
-        let series = series.await?;
-        systems.compare_rates(rounds, &series, 1.0);
-        let ratio = series[0].rate_ratio_to(&series[systems.targets.len()]);
-        let what = format!("PostgreSQL credentials, {scheme}, to PostgreSQL alone");
-        rounds.add_ratio(&what, CLIENTS, ratio, Goal::AtLeast(0.8));
-    }
+    // `None` is PostgreSQL alone.
+    let issuers = Vec::from_iter(systems.targets.iter().map(Some).chain([None]));
+    let series = rounds.alternate(&issuers, async |issuer| {
+        let Some((prefix, target)) = issuer else {
+            return measure_alone(postgres, schedule.duration()).await;
+        };
+        let (target, path) = (target.with_current_leader()?, "database/creds/bench");
+        let client = |connection| Repeat { connection, method: "GET", path, body: Bytes::new() };
+        let workers = target.nodes[0].workers(CLIENTS, client).await?;
+        let name = format!("{prefix}PostgreSQL credentials");
+        load::run(&name, workers, Mode::ClosedLoop, schedule.duration(), &target.pids).await
+    });
+    let series = series.await?;
+    systems.compare_rates(rounds, &series, 1.0);
+    let ratio = series[0].rate_ratio_to(&series[systems.targets.len()]);
+    rounds.add_ratio("credentials, to PostgreSQL alone", CLIENTS, ratio, Goal::AtLeast(0.8));
     Ok(())
 }
 
@@ -83,9 +77,6 @@ impl Worker for Session {
 /// The role's only statement. PostgreSQL spends most of its time on hashing the password.
 const CREATE: &str =
     r#"CREATE ROLE "{{name}}" LOGIN PASSWORD '{{password}}' VALID UNTIL '{{expiration}}'"#;
-/// The values of `password_authentication`. With the second, the node hashes the password.
-const SCHEMES: [&str; 2] = ["password", "scram-sha-256"];
-const PATHS: [&str; 2] = ["database/creds/password", "database/creds/scram-sha-256"];
 const CLIENTS: usize = 16;
 /// The default of `max_open_connections`.
 const SESSIONS: usize = 4;

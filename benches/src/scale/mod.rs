@@ -151,12 +151,11 @@ async fn measure(
         let seconds = cluster.join().await?.as_secs_f64();
         println!("  concurrent joins to first read on all nodes: {seconds:.1} s");
     }
+    // The rate of reads over all namespaces depends on how many batches fall into the measurement.
+    let spread = arguments.seconds.max(BATCH_INTERVAL * u32::try_from(2 * contents.with_secrets)?);
     for (enabled, label) in [(false, "without"), (true, "with")] {
         println!("  {label} the access history:");
         cluster.leader()?.api.post(HISTORY_SETTINGS, json!({"enabled": enabled}));
-        // The rate depends on how many batches fall into the measurement.
-        let batches = BATCH_INTERVAL * u32::try_from(2 * contents.with_secrets)?;
-        let spread = if enabled { arguments.seconds.max(batches) } else { arguments.seconds };
         requests::measure(cluster, contents, arguments.seconds, spread).await?;
     }
     print_resources(cluster).await?;

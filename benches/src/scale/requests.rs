@@ -8,8 +8,10 @@ use serde_json::json;
 
 use super::cluster::Cluster;
 use super::fill::{Contents, path};
+use crate::cluster::connect;
 use crate::http::Connection;
 use crate::load::{self, Measurement, Mode, Worker};
+use crate::metrics::Metrics;
 use crate::procfs::cpu_seconds;
 
 /// `spread_duration` is for the reads over all namespaces.
@@ -42,18 +44,29 @@ pub(super) async fn measure(
             let warm_up = run(duration / 2).await?;
             let duration =
                 if method == "GET" && namespaces > 1 { spread_duration } else { duration };
+            let history_before = history_counts(cluster).await?;
             let before = cpu_seconds(&cluster.pids())?;
             let Measurement { per_second, p50_ms, p99_ms, errors, .. } = run(duration).await?;
             let errors = errors + warm_up.errors;
             let cpu = cpu_seconds(&cluster.pids())? - before;
+            let history = history_counts(cluster).await?;
+            let [batches, dropped] = [0, 1].map(|index| history[index] - history_before[index]);
             println!(
                 "    {name} in {scope}: {per_second:.0}/s, p50 {p50_ms:.1} ms, p99 {p99_ms:.1} ms, \
-                 {:.0} us of node CPU each, {errors} errors",
+                 {:.0} us of node CPU each, {errors} errors; history: {batches} messages, \
+                 {dropped} entries dropped",
                 1e6 * cpu / (per_second * duration.as_secs_f64())
             );
         }
     }
     Ok(())
+}
+
+/// The messages of access history that the leader has sent, and the entries that it has dropped.
+async fn history_counts(cluster: &Cluster) -> anyhow::Result<[f64; 2]> {
+    let metrics = Metrics::of(&connect(&cluster.leader()?.api).await?).await?;
+    let count = |name| metrics.sum(&format!("conclave_access_history_{name}_total"));
+    Ok(["batches", "dropped"].map(|name| count(name).unwrap_or(0.0)))
 }
 
 struct Client {

@@ -59,6 +59,8 @@ fn open_or_set_aside<T>(
     } else {
         match open_marked(directory, &open)? {
             Ok(opened) => return Ok((opened, None)),
+            // The advice in this error's own message does not apply to a rebuild.
+            Err(StateError::Engine(EngineError(cause))) => cause,
             Err(error) => error.to_string(),
         }
     };

@@ -26,6 +26,16 @@ impl Restorable for KeyRecord {
 pub(crate) fn report_lost(cx: &mut AreaContext<'_>, lost: &mut LostRow<'_>) -> Result<(), Error> {
     let name = lost.path.rsplit('/').next().unwrap_or_default();
     let (old, ours) = (lost.decode::<KeyRecord>()?, KeyRecord::load(cx.tx, name)?);
+    let mounts = cx.kernel.mounts.at(cx.tx)?;
+    let settings = |key: &KeyRecord| {
+        let mut key = key.clone();
+        for entry in &mut key.allowed_mounts {
+            if let Some(mount) = mounts.mounts().find(|mount| mount.accessor == *entry) {
+                entry.clone_from(&mount.path);
+            }
+        }
+        body::public_settings(&key)
+    };
     let finding = |severity, key: &KeyRecord, text: &str| {
         Finding::new(severity, Status::NeedsOperator, KeyRecord::KIND, key.path(), text)
     };
@@ -39,16 +49,16 @@ pub(crate) fn report_lost(cx: &mut AreaContext<'_>, lost: &mut LostRow<'_>) -> R
                 "The registration is lost, so its CAs and transit keys cannot sign or decrypt. The key \
                  is still on its device: register it again under this name, with its PIN or \
                  credentials. Its other settings were: {}",
-                body::public_settings(old)
+                settings(old)
             );
             lost.report(finding(Severity::Critical, old, &text));
         }
         (Some(old), Some(ours)) if !changed_fields(old, ours).is_empty() => {
             let text = format!(
-                "The lost state had other values for {}. Write them again if they still apply. Its \
-                 settings, without secrets, were: {}",
+                "The lost state had other values for {}. Write those again that still apply and that \
+                 were not repeated here as a restriction. Its settings, without secrets, were: {}",
                 changed_fields(old, ours).join(", "),
-                body::public_settings(old)
+                settings(old)
             );
             lost.report(finding(Severity::Warning, ours, &text).remedy(Remedy::Read(ours.path())));
         }

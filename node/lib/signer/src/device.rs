@@ -158,7 +158,9 @@ impl Fault {
     #[must_use]
     pub fn of_pinned_key(self) -> Self {
         match self {
-            Self::Unsupported(cause) => Self::Unavailable(cause),
+            Self::Unsupported(cause) => {
+                Self::Unavailable(format!("the key was replaced or changed on the device: {cause}"))
+            }
             other => other,
         }
     }

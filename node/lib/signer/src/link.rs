@@ -100,9 +100,6 @@ impl Link {
 
     /// Like [`Self::call`], for work that may succeed without the device. It ends no outage.
     pub(crate) async fn call_locally<T>(&self, call: Call<'_, T>) -> Result<T, Fault> {
-        if self.outage() == Some(Fault::Swapped) {
-            return Err(Fault::Swapped);
-        }
         self.attempt(CALL_TIME_MAX, call).await
     }
 

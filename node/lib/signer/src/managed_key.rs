@@ -110,6 +110,7 @@ impl ManagedKey {
         self.require(Usage::Sign)?;
         let verifier = self.check_algorithm(algorithm, data)?;
         let signing = async move {
+            self.check_after_fault().await?;
             let signature = self.link.device.sign(&self.pinned, algorithm, data).await?;
             let is_valid = match data {
                 Data::Message(message) => verifier.verify(message, &signature),
@@ -121,7 +122,7 @@ impl ManagedKey {
     }
 
     /// Encrypts. For a symmetric key, it checks that the key is still the pinned one, and that the
-    /// ciphertext decrypts. An RSA key encrypts on this node.
+    /// ciphertext decrypts. An RSA key encrypts on this node, unless the device is known to fail.
     ///
     /// # Errors
     /// The key cannot encrypt this, the device fails, or it has another key.
@@ -132,7 +133,9 @@ impl ManagedKey {
     ) -> Result<Vec<u8>, EngineError> {
         self.require(Usage::Encrypt)?;
         self.check_cipher(associated_data)?;
+        let is_local = self.pinned.public_key.is_some() && !self.is_unavailable();
         let encrypting = async move {
+            self.check_after_fault().await?;
             let (device, key) = (&self.link.device, &self.pinned);
             let encrypting = device.encrypt(key, plaintext, associated_data);
             let ((), ciphertext) = try_join(self.check_value(), encrypting).await?;
@@ -144,9 +147,9 @@ impl ManagedKey {
             }
             Ok(ciphertext)
         };
-        let ciphertext = match self.pinned.public_key {
-            Some(_) => self.link.call_locally(encrypting.boxed()).await,
-            None => self.link.call(encrypting.boxed()).await,
+        let ciphertext = match is_local {
+            true => self.link.call_locally(encrypting.boxed()).await,
+            false => self.link.call(encrypting.boxed()).await,
         };
         ciphertext.map_err(|fault| self.link.error(&fault))
     }
@@ -163,6 +166,7 @@ impl ManagedKey {
         self.require(Usage::Decrypt)?;
         self.check_cipher(associated_data)?;
         let decrypting = async move {
+            self.check_after_fault().await?;
             match self.link.device.decrypt(&self.pinned, ciphertext, associated_data).await? {
                 // A swapped key would reject a valid ciphertext too.
                 None => self.check_identity().await.map(|()| None),
@@ -178,6 +182,12 @@ impl ManagedKey {
     /// The device fails, lacks the key, or has another.
     pub async fn probe(&self) -> Result<(), Fault> {
         self.link.call(self.check_identity().boxed()).await
+    }
+
+    /// The fault may come from another key in its place. A library can crash if it gets a key of the
+    /// wrong type, and RSA encryption would not notice it at all.
+    async fn check_after_fault(&self) -> Result<(), Fault> {
+        if self.is_unavailable() { self.check_identity().await } else { Ok(()) }
     }
 
     async fn check_identity(&self) -> Result<(), Fault> {

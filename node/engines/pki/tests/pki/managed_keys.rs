@@ -233,7 +233,7 @@ fn a_swapped_key_signs_nothing() {
     let body = json!({"common_name": "a", "csr": csr(&json!({"common_name": "a"}))});
     for path in ["issue/any", "sign-verbatim", "root/sign-intermediate", "root/generate/existing"] {
         let error = block_on(pki.0.write(path, &body)).unwrap_err();
-        assert!(error.message.contains("does not match the pinned public key"), "{path}: {error}");
+        assert!(error.message.contains("is not the one that was pinned"), "{path}: {error}");
     }
     assert_eq!(pki.rows("certs/"), rows);
     pki.revoke(&leaf);

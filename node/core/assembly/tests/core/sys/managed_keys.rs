@@ -304,7 +304,10 @@ fn the_probe_notices_a_key_that_is_unavailable_swapped_or_deleted() {
         assert_eq!(faults(), ["the token is removed"]);
         assert_eq!(bench.read(&path).unwrap()["device_error"], "the token is removed");
         devices.get(name).set(Presence::Failing(Fault::Unsupported("it has another type".into())));
-        assert_eq!(faults(), ["it has another type"]);
+        assert_eq!(
+            faults(),
+            ["the key was replaced or changed on the device: it has another type"]
+        );
         devices.get(name).set(Presence::Present);
         assert!(faults().is_empty());
         devices.get(name).replace_key();
@@ -316,17 +319,21 @@ fn the_probe_notices_a_key_that_is_unavailable_swapped_or_deleted() {
 }
 
 #[test]
-fn rsa_encryption_ends_no_outage_and_stops_for_a_swapped_key() {
+fn after_a_fault_an_operation_first_checks_that_the_key_is_the_pinned_one() {
     let (bench, device) = (Bench::new(), MemoryDevice::with_key(Some(KeyType::Rsa(2048))));
     let key = device.register("data", &bench.ports);
+    let encrypt = || finish(key.encrypt(b"a", &[])).map_err(|error| error.message);
     device.set(unavailable());
     finish(key.probe()).unwrap_err();
     device.set(Presence::Present);
-    finish(key.encrypt(b"a", &[])).unwrap();
-    assert!(key.is_unavailable());
+    assert!(encrypt().is_ok() && !key.is_unavailable());
     device.replace_key();
-    assert_eq!(finish(key.probe()), Err(Fault::Swapped));
-    assert_eq!(finish(key.encrypt(b"a", &[])).unwrap_err().code, ErrorCode::Unavailable);
+    let signing = || key.sign(KeyType::Rsa(2048).algorithm(), Data::Message(b"a"));
+    let sign = || finish(signing()).unwrap_err().message;
+    assert!(sign().contains("does not match the pinned public key"));
+    let decrypted = finish(key.decrypt(b"a", &[]));
+    let errors = [encrypt().unwrap_err(), decrypted.unwrap_err().message, sign()];
+    assert!(errors.iter().all(|error| error.ends_with(&Fault::Swapped.to_string())), "{errors:?}");
 }
 
 #[test]

@@ -110,6 +110,10 @@ fn check_crates(commit: &str, crates: Crates) -> anyhow::Result<()> {
     // A lock file cannot hold two local packages with the same name and version.
     let version = format!("\nversion = \"{}\"", env!("CARGO_PKG_VERSION"));
     let redirected = redirect(&original, directory_of)?.replace(&version, "\nversion = \"0.0.0\"");
+    // Nor can it hold two patch releases of one library.
+    let current = std::fs::read_to_string(step::root().join("Cargo.toml"))?;
+    let pin = |manifest| between(manifest, "\nssh-key = ", "\n");
+    let redirected = redirected.replacen(&pin(&original)?, &pin(&current)?, 1);
     let mut check = step::cargo(&["check", "--workspace", "--lib", "--bins", "--examples"]);
     let (old, new) = match crates {
         Crates::Raft => {
@@ -120,7 +124,6 @@ fn check_crates(commit: &str, crates: Crates) -> anyhow::Result<()> {
             std::fs::copy(step::root().join("Cargo.lock"), source.join("Cargo.lock"))?;
             // The simulator's `openraft-rt-sim` does not compile with today's openraft.
             check.args(["--exclude", "conclave-raft", "--exclude", "conclave-sim"]);
-            let current = std::fs::read_to_string(step::root().join("Cargo.toml"))?;
             let requirement = |manifest| between(manifest, "\nopenraft = ", "\n");
             (requirement(&redirected)?, requirement(&current)?)
         }

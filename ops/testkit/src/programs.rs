@@ -120,6 +120,17 @@ pub fn program(name: &str) -> PathBuf {
     find(name).unwrap_or_else(|| panic!("{package:?} does not provide {name}"))
 }
 
+/// Returns the value of `LD_PRELOAD` with which a program takes its time from `FAKETIME`.
+///
+/// Never run `faketime` itself. It fails if a killed process with the same ID has left a semaphore.
+///
+/// # Panics
+/// As [`program`].
+pub fn faketime_library() -> &'static str {
+    program("faketime");
+    "/usr/$LIB/faketime/libfaketimeMT.so.1"
+}
+
 /// CI sets this variable for plain `cargo test`, which must pass where nothing is installed.
 pub(crate) fn assert_is_marked(name: &str) {
     let is_marked = std::env::var_os("CONCLAVE_TEST_UNMARKED").is_none();

@@ -6,7 +6,7 @@ use std::process::Command;
 
 use conclave_e2e::{Api, built, run};
 use conclave_fakes::Fake;
-use conclave_testkit::{Postgres, program, wait_until};
+use conclave_testkit::{Postgres, faketime_library, program, wait_until};
 use serde_json::{Value, json};
 
 use super::deployment::Deployment;
@@ -30,14 +30,11 @@ fn a_restore_after_a_week_loses_no_key_or_login_and_sends_no_old_value() {
     let mut work = vec![Work::of_day(0, &nodes.api(1), &receiver)];
     let (backup, mut new_mounts) = (save(&nodes), Vec::new());
 
-    let library = ["-m", "+0 days", "printenv", "LD_PRELOAD"];
-    let library = run(Command::new(program("faketime")).args(library));
     for (day, offset, namespace) in [(3, "+3d", ""), (7, "+7d", "team/")] {
         let clock = [
-            ("LD_PRELOAD", library.trim()),
+            ("LD_PRELOAD", faketime_library()),
             ("FAKETIME", offset),
             ("FAKETIME_DONT_FAKE_MONOTONIC", "1"),
-            ("FAKETIME_DISABLE_SHM", "1"),
         ];
         NODES.into_iter().for_each(|node| nodes.kill(node));
         NODES.into_iter().for_each(|node| nodes.start_with(node, &clock));
@@ -322,28 +319,29 @@ impl NewMounts {
         api.expect(404, "POST", &path("new-pki/issue/web"), json!({"common_name": "web"}));
         api.expect(404, "POST", &path("auth/new/login/ada"), json!({"password": "first"}));
 
-        let verify = || {
+        let assert_verifies_as = |expected: &str| {
             let pem =
                 |name| api.get(&path(name))["data"]["certificate"].as_str().unwrap().to_owned();
             let (trusted, leaf) = (nodes.path("trusted.pem"), nodes.path("leaf.pem"));
             fs::write(&trusted, ["new-pki/cert/ca", "new-pki/cert/crl"].map(pem).join("\n"))
                 .unwrap();
             fs::write(&leaf, self.certificate["certificate"].as_str().unwrap()).unwrap();
-            let mut openssl = Command::new(program("faketime"));
-            openssl.args(["-f", "+7d"]).arg(program("openssl"));
-            let output = openssl
+            // A week and a minute, because OpenSSL's clock is coarser than that of the nodes.
+            let output = Command::new(program("openssl"))
+                .envs([("LD_PRELOAD", faketime_library()), ("FAKETIME", "+10081m")])
                 .args(["verify", "-crl_check", "-CAfile"])
                 .args([trusted, leaf])
                 .output()
                 .unwrap();
-            String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
+            let output = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+            assert!(output.contains(expected), "{output}");
         };
-        assert!(verify().contains(": OK"), "{}", verify());
+        assert_verifies_as(": OK");
         api.post(
             &path("new-pki/revoke"),
             json!({"serial_number": self.certificate["serial_number"]}),
         );
-        assert!(verify().contains("certificate revoked"), "{}", verify());
+        assert_verifies_as("certificate revoked");
     }
 }
 

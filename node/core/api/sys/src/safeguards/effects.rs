@@ -81,8 +81,8 @@ const EFFECTS: &[Row] = &[
     },
     Row {
         name: "ambiguous-names",
-        when: "A project or access command gets a name that is one entity's, and another's login",
-        off: "It uses the first, with a warning",
+        when: "A project or access command gets a name that belongs to one entity, while another entity logs in with it",
+        off: "It uses the entity that has the name, with a warning",
         on: "It is refused until you use an ID",
     },
     Row {
@@ -130,8 +130,8 @@ const EFFECTS: &[Row] = &[
     Row {
         name: "recreated-role",
         when: "A user or role is created with the name of a deleted one",
-        off: "It takes over that one's tokens, with a warning",
-        on: "Those cannot be renewed, and keep the deleted one's networks",
+        off: "It takes over the deleted one's tokens, with a warning",
+        on: "The deleted one's tokens cannot be renewed, and keep their network restrictions",
     },
     Row {
         name: "sync-unknown-parameter",

@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 
 use conclave_core::internal::{CaStep, api_ca, update};
-use conclave_core::{Error, ErrorCode};
+use conclave_core::{Core, Error, ErrorCode};
 use conclave_gateway::TlsStatus;
 use conclave_mount::format_time;
 use conclave_routes::problems::Finding;
@@ -99,8 +99,14 @@ impl Certificates {
     }
 
     /// Renews the certificate if it is due. The periodic task repeats and logs a failure.
-    pub(crate) fn renew_now(&self) {
+    fn renew_now(&self) {
         let _ = self.renew();
+    }
+
+    /// Like [`Self::renew_now`], with a core that is about to serve. A node that has joined is thus
+    /// never ready with its temporary certificate.
+    pub(crate) fn renew_for(&self, core: &Core) {
+        let _ = self.renew_with(Some(core));
     }
 
     /// Replaces the CA at once. Runs on the leader.
@@ -237,9 +243,14 @@ impl Certificates {
     }
 
     fn renew(&self) -> Result<(), Error> {
+        self.renew_with(self.base.core().ok().as_deref())
+    }
+
+    fn renew_with(&self, core: Option<&Core>) -> Result<(), Error> {
         let Some(mut auto) = self.auto() else { return Ok(()) };
-        self.revision.store(self.state_revision(), Ordering::Relaxed);
-        let stored = self.stored_cas()?;
+        let mut tx = core.map(|core| core.kernel().transaction());
+        self.revision.store(tx.as_ref().map_or(0, |tx| tx.view().revision()), Ordering::Relaxed);
+        let stored = tx.as_mut().map_or(Ok(None), StoredCas::load)?;
         if let Some(stored) = &stored {
             set_overlap(&mut auto, stored.overlap());
             *self.retired() = stored.retired().to_vec();

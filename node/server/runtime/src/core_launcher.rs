@@ -8,6 +8,7 @@ use conclave_core::{Core, CoreParts, Error, Operator};
 use crate::audit::AuditDevices;
 use crate::autopilot::Autopilot;
 use crate::base::{Base, Transition};
+use crate::certificates::Certificates;
 use crate::engines::Engines;
 use crate::phase::Phase;
 use crate::readiness::ReadinessReporter;
@@ -25,9 +26,11 @@ pub(crate) struct CoreLauncher {
     replica: Arc<Replica>,
     autopilot: Arc<Autopilot>,
     readiness: Arc<ReadinessReporter>,
+    certificates: Arc<Certificates>,
 }
 
 impl CoreLauncher {
+    #[expect(clippy::too_many_arguments, reason = "one for each service that it uses")]
     pub(crate) fn new(
         base: &Arc<Base>,
         engines: Engines,
@@ -36,6 +39,7 @@ impl CoreLauncher {
         replica: &Arc<Replica>,
         autopilot: &Arc<Autopilot>,
         readiness: &Arc<ReadinessReporter>,
+        certificates: &Arc<Certificates>,
     ) -> Self {
         Self {
             base: base.clone(),
@@ -45,6 +49,7 @@ impl CoreLauncher {
             replica: replica.clone(),
             autopilot: autopilot.clone(),
             readiness: readiness.clone(),
+            certificates: certificates.clone(),
         }
     }
 
@@ -73,6 +78,7 @@ impl CoreLauncher {
         core.history().start();
         self.engines.serve_plugins(&core);
         self.replica.reissue_certificate_if_ca_changed(running, &core);
+        self.certificates.renew_for(&core);
         self.autopilot.delay_promotions(running);
         self.base.set_phase(Phase::Unsealed(running.clone(), Arc::new(core)));
         self.readiness.report(transition, running);

@@ -225,7 +225,6 @@ impl Initializer {
             self.unsealer.seal(&transition, running, "initialized with `emulate_vault`");
         } else {
             self.unsealer.start_serving(&transition, &running, barrier)?;
-            self.certificates.renew_now();
         }
         Ok(InitResponse { keys: shares, root_token })
     }

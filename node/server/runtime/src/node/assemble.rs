@@ -89,8 +89,16 @@ impl Node {
 
         Ok(Arc::new_cyclic(|node: &Weak<Self>| {
             let (node, audit) = (node.clone(), auditor.devices());
-            let launcher =
-                CoreLauncher::new(&base, engines, node, audit, &replica, &autopilot, &readiness);
+            let launcher = CoreLauncher::new(
+                &base,
+                engines,
+                node,
+                audit,
+                &replica,
+                &autopilot,
+                &readiness,
+                &certificates,
+            );
             let unsealer =
                 Unsealer::new(&base, &seals, identities, launcher, &migrator, &ceremonies, &peers);
             let joiner = Joiner::new(&base, &replica, &unsealer, &auditor, secret);

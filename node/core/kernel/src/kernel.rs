@@ -21,6 +21,7 @@ use crate::audit_devices::{AuditDevices, AuditSinks};
 use crate::call_journal::CallJournal;
 use crate::ceremony_state::{CeremonyLimiter, Recipients};
 use crate::drill_guard::DrillGuard;
+use crate::engine_host::UndoPeriodCache;
 use crate::locks::{JobLocks, MountHolds, PathLocks};
 use crate::mounts::{EngineRegistry, MountCache, MountRecord};
 use crate::namespaces::Namespaces;
@@ -87,6 +88,7 @@ pub struct Kernel {
     /// Compiled policies.
     pub policies: AclCache,
     pub(crate) tokens: TokenCache,
+    pub(crate) undo_period: UndoPeriodCache,
     /// The open audit devices.
     pub audit_devices: AuditDevices,
     /// Serializes writes to one path.
@@ -174,6 +176,7 @@ impl Kernel {
             lease_counts: Mutex::default(),
             trim_cursor: Mutex::default(),
             job_cursor: Mutex::default(),
+            undo_period: UndoPeriodCache::default(),
             erase_cursor: AtomicUsize::default(),
             local_lockouts: Mutex::default(),
             client_ids: ClientIds::default(),

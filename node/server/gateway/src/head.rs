@@ -256,8 +256,9 @@ pub(crate) fn is_media_type(headers: &HeaderMap, media_type: &str) -> Result<boo
 /// A header's value. A repeated header is rejected, because parsers disagree on which wins.
 pub(crate) fn single<'h>(headers: &'h HeaderMap, name: &str) -> Result<Option<&'h str>, ApiError> {
     // A request has few headers, so comparing their names is cheaper than parsing and hashing one.
-    let mut values = headers.iter().filter(|(sent, _)| sent.as_str().eq_ignore_ascii_case(name));
-    let Some((_, value)) = values.next() else { return Ok(None) };
+    let sent = headers.keys().find(|sent| sent.as_str().eq_ignore_ascii_case(name));
+    let mut values = sent.into_iter().flat_map(|sent| headers.get_all(sent));
+    let Some(value) = values.next() else { return Ok(None) };
     if values.next().is_some() {
         return Err(ApiError::invalid(format!("the header {name} is repeated")));
     }

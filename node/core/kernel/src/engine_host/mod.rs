@@ -6,6 +6,7 @@ mod job_report;
 pub(crate) mod jobs;
 mod password_check;
 pub(crate) mod trial;
+mod undo_period;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,6 +34,7 @@ use crate::tokens::Caller;
 use crate::{Error, Kernel, events, identity, managed_keys, password_policy, restorable, trash};
 
 pub(crate) use job_report::printable;
+pub(crate) use undo_period::UndoPeriodCache;
 
 /// Fails if a lease still needs the named connection of a mount for its revocation.
 type ConnectionCheck = for<'a> fn(
@@ -278,14 +280,8 @@ impl Storage for MountHost<'_> {
     }
 
     fn undo_period(&mut self) -> Result<Option<UndoPeriod>, Error> {
-        let now_ms = self.erasure_ms(self.now_ms)?;
         let tx = &mut crate::transaction::aside(&self.kernel.barrier, self.tx);
-        let kept_ms = crate::trash_delay::trash_kept_ms(tx, now_ms)?;
-        if kept_ms == 0 {
-            return Ok(None);
-        }
-        let is_enforced = conclave_records::internal::safeguards::is_on(tx)?;
-        Ok(Some(UndoPeriod { since_ms: now_ms.saturating_sub(kept_ms), is_enforced }))
+        self.kernel.undo_period.at(tx, self.now_ms)
     }
 
     fn is_plan(&self) -> bool {

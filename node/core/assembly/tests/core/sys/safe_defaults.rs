@@ -154,6 +154,30 @@ fn a_replaced_version_stays_as_long_as_the_trash_would_keep_it() {
 }
 
 #[test]
+fn the_kept_versions_follow_a_clock_hold_a_delay_and_the_setting() {
+    let bench = start(true);
+    let after_a_write = || (put(&bench, 1, "x"), versions(&bench)).1;
+    put(&bench, 12, "x");
+    bench.step_wall_clock_ms(365 * 86_400_000);
+    assert_eq!([after_a_write(), after_a_write()], [13, 14]);
+    bench.write("sys/clock/confirm", &json!({})).unwrap();
+    assert_eq!(after_a_write(), 10);
+
+    put(&bench, 12, "x");
+    let kept = versions(&bench);
+    bench.write("sys/config/trash", &json!({"retention": "1h"})).unwrap();
+    bench.advance_clock_s(DAY_S / 2);
+    assert_eq!([after_a_write(), after_a_write()], [kept + 1, kept + 2]);
+    bench.advance_clock_s(DAY_S);
+    assert_eq!(after_a_write(), 10);
+
+    put(&bench, 12, "x");
+    assert!(versions(&bench) > 10);
+    bench.write("sys/config/safeguards", &json!({"enabled": false})).unwrap();
+    assert_eq!(after_a_write(), 10);
+}
+
+#[test]
 fn a_busy_secret_keeps_a_limited_number_and_size_of_versions() {
     for (value, kept) in [("x".to_owned(), 100), ("x".repeat(100 << 10), 15)] {
         let bench = start(true);

@@ -63,6 +63,8 @@ struct Writer {
     buffered_bytes: usize,
     /// The bytes appended for buffered pairs. The values that they replace cannot be deleted yet.
     appended_bytes: u64,
+    /// The buffer for appending to the value log.
+    pages: Vec<u8>,
     compaction: Option<Compaction>,
     repack: Option<reclaim::Repack>,
     /// By how much the last repacked tree exceeded its estimated size, as long keys make it do.
@@ -197,7 +199,8 @@ impl RedbEngine {
         let values = writes.iter().filter_map(|(_, value)| value.as_deref());
         let long: Vec<_> = values.filter(|value| is_long(value)).collect();
         let bytes_before = self.values.bytes();
-        let mut pointers = self.values.append(&long).map_err(failure)?.into_iter();
+        let mut pointers =
+            self.values.append(&long, &mut writer.pages).map_err(failure)?.into_iter();
         for (key, value) in writes {
             writer.buffered_bytes += key.len() + BUFFERED_OVERHEAD_BYTES;
             let stored = value.map(|value| {

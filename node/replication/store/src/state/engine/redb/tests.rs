@@ -157,7 +157,7 @@ fn a_compaction_takes_all_nearly_dead_segments_but_few_fuller_ones() {
     let directory = tempfile::tempdir().unwrap();
     let log = ValueLog::open(directory.path()).unwrap();
     for _ in 0..9 {
-        log.append(&[&vec![0; 4 << 20]]).unwrap();
+        log.append(&[&vec![0; 4 << 20]], &mut Vec::new()).unwrap();
     }
     let selected = |live_bytes| {
         log.set_live_bytes(std::iter::repeat(live_bytes));

@@ -66,8 +66,13 @@ impl ValueLog {
         }
     }
 
-    /// Appends the values with one write, and returns a pointer to each.
-    pub(super) fn append(&self, values: &[&[u8]]) -> io::Result<Vec<ValuePointer>> {
+    /// Appends the values with one write, and returns a pointer to each. `pages` is a buffer that
+    /// the caller keeps for the next call.
+    pub(super) fn append(
+        &self,
+        values: &[&[u8]],
+        pages: &mut Vec<u8>,
+    ) -> io::Result<Vec<ValuePointer>> {
         if values.is_empty() {
             return Ok(Vec::new());
         }
@@ -75,7 +80,9 @@ impl ValueLog {
         let start = load(&segment.bytes);
         let bytes: usize = values.iter().map(|value| value.len()).sum();
         let padded_bytes = bytes.next_multiple_of(PAGE_BYTES as usize);
-        let (mut pages, mut pointers) = (Vec::with_capacity(padded_bytes), Vec::new());
+        let mut pointers = Vec::new();
+        pages.clear();
+        pages.reserve_exact(padded_bytes);
         for value in values {
             let offset = u32::try_from(start + pages.len() as u64).map_err(io::Error::other)?;
             let bytes = u32::try_from(value.len()).map_err(io::Error::other)?;
@@ -88,8 +95,11 @@ impl ValueLog {
             pages.extend_from_slice(value);
         }
         pages.resize(padded_bytes, 0);
-        segment.file.write(start, &pages)?;
+        segment.file.write(start, pages)?;
         segment.bytes.store(start + pages.len() as u64, Ordering::Relaxed);
+        if pages.capacity() > KEPT_BUFFER_BYTES_MAX {
+            *pages = Vec::new();
+        }
         Ok(pointers)
     }
 
@@ -295,6 +305,7 @@ fn load(count: &AtomicU64) -> u64 {
 
 /// The log is normally compacted once less than this much of it is live.
 pub(super) const LIVE_PERCENT: u64 = 50;
+const KEPT_BUFFER_BYTES_MAX: usize = 256 << 10;
 const SUFFIX: &str = ".values";
 /// A segment is closed at 1/32 of the log's size, so that a large log has few files.
 const SEGMENT_SHARE: u64 = 32;

@@ -1,7 +1,7 @@
 //! `cargo xtask cross`: compiles for other platforms, in `target/cross`.
 //!
 //! The standard library is built from its source, so every target works with the pinned compiler
-//! and needs no `rustup` download.
+//! and needs no download of its own.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -147,13 +147,22 @@ do
 done
 ar rcs libunwind.a ./*.o"#;
 
-/// Installs the standard library's source if necessary, and returns its directory.
+/// Returns the directory of the standard library's source: the toolchain's own, or else that from
+/// conda-forge, which it installs if necessary.
 fn standard_library() -> anyhow::Result<PathBuf> {
-    let tools = conclave_testkit::tools_directory();
-    let library = tools.join(SOURCE).join("lib/rustlib/src/rust/library");
+    const LIBRARY: &str = "lib/rustlib/src/rust/library";
+    let mut rustc = Command::new("rustc");
+    let sysroot = rustc.current_dir(step::root()).arg("--print=sysroot").output()?.stdout;
+    let own = Path::new(str::from_utf8(&sysroot)?.trim()).join(LIBRARY);
+    if own.exists() {
+        return Ok(own);
+    }
+    let library = conclave_testkit::tools_directory().join(SOURCE).join(LIBRARY);
     if !library.exists() {
         anyhow::ensure!(needs::may_install(), needs::Missing(SOURCE.into()));
-        conclave_testkit::install(Package::Conda(SOURCE))?;
+        conclave_testkit::install(Package::Conda(SOURCE)).context(
+            "the standard library's source is missing; run `rustup component add rust-src`",
+        )?;
     }
     library.canonicalize().context(SOURCE)
 }

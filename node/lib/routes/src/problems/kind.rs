@@ -72,7 +72,7 @@ kinds! {
     ManagedKeyUnreachable "managed_key_unreachable" Warning
         "Requests that need the key to sign, encrypt or decrypt fail on the node.";
     ClockSkew "clock_skew" Warning "Other systems may reject the node's certificates, codes and tokens.";
-    ClockHold "clock_hold" Critical "Nothing that has expired is erased or revoked.";
+    ClockHold "clock_hold" Critical "Nothing that has expired since the jump is erased or revoked.";
     ClusterPaused "cluster_paused" Warning "Revocations, rotations and scheduled backups wait.";
     TlsCertificateWarning "tls_certificate_warning" Warning "Clients will reject the node unless its certificate is replaced.";
     TlsCertificateInvalid "tls_certificate_invalid" Critical "Clients reject the node.";

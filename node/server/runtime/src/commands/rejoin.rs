@@ -27,7 +27,7 @@ pub struct Arguments {
     #[arg(long, value_name = "PATH", required = true)]
     config: Vec<PathBuf>,
     /// A join token of the cluster (create one with `conclave operator join-token`). Needed if
-    /// the configuration has neither `join_secret_file` nor `retry_join`, or those peers are gone.
+    /// the configuration has no `retry_join`, or those peers are gone.
     #[arg(long, value_name = "TOKEN")]
     token: Option<String>,
     /// Skips the confirmation prompt.

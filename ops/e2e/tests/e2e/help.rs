@@ -30,7 +30,7 @@ fn commands_can_be_pasted_and_output_tables_and_links_are_laid_out() {
     let page = run(&mut help("lost-administrator"));
     let example = "\n\n# On conclave-1\nsudo conclaved recover-admin anna\n\n  | Share 1 of 2";
     assert!(page.contains(example) && !page.contains("<!--"), "{page}");
-    assert!(page.contains("\n - A threshold of the recovery shares"), "{page}");
+    assert!(page.contains("\n - Enough recovery shares"), "{page}");
     assert!(page.lines().all(|line| line.chars().count() <= 100), "{page}");
 
     let index = run(&mut help("runbooks"));

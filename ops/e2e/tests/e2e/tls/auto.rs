@@ -28,8 +28,10 @@ fn nodes_share_one_ca_through_a_join_a_rotation_and_a_lost_quorum() {
     start(&mut second);
     wait_until("the join", || second.api.get("sys/seal-status")["initialized"] == true);
     second.unseal(&shares);
-    let ca_of = |node: &Node| fs::read(node.directory().join("data/tls/api-ca.crt")).unwrap();
-    assert_eq!(ca_of(&second), ca_of(&first), "the certificate is issued before the node serves");
+    second.wait_for_log("this node is unsealed");
+    let log = second.log();
+    let (before, _) = log.split_once("this node is unsealed").unwrap();
+    assert!(before.contains("issued a TLS certificate"), "{log}");
     wait_for_ca(&second, &original);
     second.api = second.api.with_token(first.api.token());
     Node::wait_for_voters(&[&first, &second]);

@@ -9,7 +9,6 @@ use anyhow::{Context, ensure};
 use conclave_system::files::{explain_read_only, make_private_dir};
 use futures::future::BoxFuture;
 use ring::digest;
-use rustix::fs::{Advice, fadvise};
 
 use crate::volume::Volume;
 
@@ -86,8 +85,9 @@ impl BackupStore for DirectoryStore {
     ) -> BoxFuture<'a, anyhow::Result<[u8; 32]>> {
         self.blocking(move || {
             let path = self.0.join(name);
-            // The page cache would hide what the device has. Not every file system can drop it.
-            let _ = fadvise(File::open(&path)?, 0, None, Advice::DontNeed);
+            // The page cache would hide what the device has. Not every system can drop it.
+            #[cfg(target_os = "linux")]
+            let _ = rustix::fs::fadvise(File::open(&path)?, 0, None, rustix::fs::Advice::DontNeed);
             Ok(checksum(&path)?)
         })
     }

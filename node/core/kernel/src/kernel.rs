@@ -21,7 +21,6 @@ use crate::audit_devices::{AuditDevices, AuditSinks};
 use crate::call_journal::CallJournal;
 use crate::ceremony_state::{CeremonyLimiter, Recipients};
 use crate::drill_guard::DrillGuard;
-use crate::engine_host::UndoPeriodCache;
 use crate::locks::{JobLocks, MountHolds, PathLocks};
 use crate::mounts::{EngineRegistry, MountCache, MountRecord};
 use crate::namespaces::Namespaces;
@@ -31,6 +30,7 @@ use crate::outside_calls::{Hold, OutsideCalls};
 use crate::plugins::{Backend, PluginMounts};
 use crate::system_route::SystemRoute;
 use crate::tokens::{self, CreatedToken, NewToken, TokenCache, TokenForm};
+use crate::undo_period::UndoPeriodCache;
 use crate::wall_time::WallTime;
 use crate::{Error, ErrorCode, Settings, errors};
 

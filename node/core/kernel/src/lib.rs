@@ -67,6 +67,7 @@ mod managed_keys;
 pub mod observer;
 pub mod plugins;
 mod trash_delay;
+mod undo_period;
 
 // Locks, and the calls in progress.
 pub mod call_journal;

@@ -6,7 +6,6 @@ mod job_report;
 pub(crate) mod jobs;
 mod password_check;
 pub(crate) mod trial;
-mod undo_period;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,7 +33,6 @@ use crate::tokens::Caller;
 use crate::{Error, Kernel, events, identity, managed_keys, password_policy, restorable, trash};
 
 pub(crate) use job_report::printable;
-pub(crate) use undo_period::UndoPeriodCache;
 
 /// Fails if a lease still needs the named connection of a mount for its revocation.
 type ConnectionCheck = for<'a> fn(

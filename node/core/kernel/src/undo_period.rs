@@ -24,7 +24,7 @@ struct Settings {
 
 impl UndoPeriodCache {
     /// The period at `now_ms`, or `None` if the trash is off. `tx` has no writes, unless it is a fork.
-    pub(super) fn at(
+    pub(crate) fn at(
         &self,
         tx: &mut Transaction,
         now_ms: u64,

@@ -28,9 +28,10 @@ fn nodes_share_one_ca_through_a_join_a_rotation_and_a_lost_quorum() {
     start(&mut second);
     wait_until("the join", || second.api.get("sys/seal-status")["initialized"] == true);
     second.unseal(&shares);
-    second.wait_for_log("this node is unsealed");
+    let unsealed = "unseal: this node is unsealed";
+    second.wait_for_log(unsealed);
     let log = second.log();
-    let (before, _) = log.split_once("this node is unsealed").unwrap();
+    let (before, _) = log.split_once(unsealed).unwrap();
     assert!(before.contains("issued a TLS certificate"), "{log}");
     wait_for_ca(&second, &original);
     second.api = second.api.with_token(first.api.token());

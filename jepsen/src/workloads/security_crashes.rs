@@ -36,7 +36,8 @@ pub(crate) async fn run() -> anyhow::Result<String> {
 
 /// Kills the leader after a deletion has removed some records. If none is left by then, the next
 /// attempt uses a larger namespace. After each attempt, every node must have the original number of
-/// records, plus the one in which the parent keeps the time of its last erasure.
+/// records, plus the one in which the parent keeps the time of its last erasure, and one for each
+/// deleted entity with the periods in which it had tokens.
 async fn delete_namespace_under_kill(
     cluster: &mut Cluster,
     client: &Client,
@@ -61,8 +62,9 @@ async fn delete_namespace_under_kill(
         let survivor = (leader + 1) % NODES;
         let (remaining, state) = wait_for_records(cluster, survivor, |_| true).await?;
         cluster.restart(leader)?;
+        let expected = before + 1 + u64::try_from(attempt + 1)?;
         for node in 0..NODES {
-            let left = wait_for_records(cluster, node, |count| count == before + 1).await;
+            let left = wait_for_records(cluster, node, |count| count == expected).await;
             let (_, left) = left.with_context(|| format!("{before} records existed before"))?;
             ensure!(!tenant.is_in(&left) && neighbour.is_in(&left), "the wrong records remain");
         }

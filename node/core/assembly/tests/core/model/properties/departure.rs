@@ -47,7 +47,10 @@ pub(crate) fn check(world: &mut World) -> Option<()> {
         world.violate(ENDS, format!("these remain: {tasks}"));
     }
     world.events.push("a finished departure");
-    check_others(world, before.iter().filter(|it| !is_theirs(it)));
+    let others =
+        before.iter().filter(|it| !is_theirs(it) && !awaits_revocation(world, it, &before));
+    let others = Vec::from_iter(others);
+    check_others(world, others.into_iter());
     world.record.revoked.extend(theirs.iter().map(|it| (it.id, CLOSED)));
     check_revoked(world);
     let known = world.record.seen_by(&theirs);
@@ -84,6 +87,14 @@ fn check_others<'a>(world: &mut World, others: impl Iterator<Item = &'a Credenti
             world.violate(LISTED, format!("{}, which was not theirs, no longer works", other.name));
         }
     }
+}
+
+/// Whether a credential is a lease whose token is not among the `working` ones. The cluster revokes
+/// such a lease in the background.
+fn awaits_revocation(world: &World, credential: &Credential, working: &[Credential]) -> bool {
+    let mut sources = credential.origin.sources.iter().map(|id| world.record.credential(*id));
+    credential.kind == Kind::Lease
+        && sources.any(|it| it.kind == Kind::Token && working.iter().all(|other| other.id != it.id))
 }
 
 fn has_short_lived_source(world: &World, credential: &Credential) -> bool {

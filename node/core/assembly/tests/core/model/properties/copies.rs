@@ -7,7 +7,8 @@ use crate::model::destination::Delivery;
 use crate::model::timeline::covers;
 use crate::model::world::World;
 
-const LISTED: &str = "every copy of a leaked value is listed";
+pub(crate) const LISTED: &str = "every copy of a leaked value is listed";
+pub(crate) const LOST_COPY: &str = "the write that made the copy was lost";
 
 /// Requests a report, and compares it with the secrets and the destinations. A synced copy is
 /// listed by the row of its secret, because rotating the secret replaces the copy.
@@ -36,7 +37,9 @@ pub(crate) fn check(world: &mut World) -> Option<()> {
             if !items(rows)
                 .any(|row| row["path"].to_string().replace("-moved", "") == format!("{path:?}"))
             {
-                world.violate(LISTED, format!("{path} has a synced one, and `secrets` is {rows}"));
+                let is_orphaned = world.record.newer_copies.contains_key(&(namespace, name));
+                let evidence = format!("{path} has a synced one, and `secrets` is {rows}");
+                world.violate_after(is_orphaned.then_some(LOST_COPY), LISTED, evidence);
             }
         }
     }

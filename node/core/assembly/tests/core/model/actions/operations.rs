@@ -6,6 +6,7 @@ use serde_json::json;
 use super::trash;
 use crate::model::cluster::{DAY_MS, post};
 use crate::model::properties::leak;
+use crate::model::record::{Credential, Kind};
 use crate::model::setup::{MOUNTS, NAMESPACES, ROOT, TEAM};
 use crate::model::world::World;
 
@@ -18,6 +19,11 @@ pub(super) fn remount(world: &mut World) -> Option<()> {
     let from = world.mount(namespace, mount);
     let to = if from == mount { format!("{mount}-moved") } else { mount.to_owned() };
     world.operate(post(format!("{namespace}sys/remount"), json!({"from": from, "to": to})))?;
+    // A move revokes the mount's leases.
+    let is_revoked = |it: &&Credential| {
+        it.kind == Kind::Lease && (it.origin.namespace, mount) == (namespace, "db")
+    };
+    world.record.spent.extend(world.record.credentials.iter().filter(is_revoked).map(|it| it.id));
     if !world.moved.remove(&(namespace, mount)) {
         world.moved.insert((namespace, mount));
     }

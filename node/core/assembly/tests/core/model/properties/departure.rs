@@ -4,6 +4,7 @@
 use serde_json::{Value, json};
 
 use super::leak::{check_revoked, works};
+use super::losses::is_unmanaged;
 use crate::model::actions::{operations, secrets};
 use crate::model::cluster::{items, post, text};
 use crate::model::record::{Credential, Kind, Password};
@@ -25,6 +26,11 @@ pub(crate) fn check(world: &mut World) -> Option<()> {
     let theirs = world.record.descendants(&own, |_| true);
     let is_theirs = |credential: &Credential| theirs.iter().any(|it| it.id == credential.id);
     let before = working(world);
+    // The account of a lease that has ended already is deleted in the background.
+    let has_ended = |it: &Credential| {
+        it.kind == Kind::Lease && (world.record.spent.contains(&it.id) || is_unmanaged(world, it))
+    };
+    let others = Vec::from_iter(before.iter().filter(|it| !is_theirs(it) && !has_ended(it)));
     let removal =
         world.operate(post(format!("sys/people/{USER}/remove"), json!({"force": true})))?;
     let (after, mut tasks) = (working(world), removal["data"]["tasks"].clone());
@@ -47,9 +53,6 @@ pub(crate) fn check(world: &mut World) -> Option<()> {
         world.violate(ENDS, format!("these remain: {tasks}"));
     }
     world.events.push("a finished departure");
-    let others =
-        before.iter().filter(|it| !is_theirs(it) && !awaits_revocation(world, it, &before));
-    let others = Vec::from_iter(others);
     check_others(world, others.into_iter());
     world.record.revoked.extend(theirs.iter().map(|it| (it.id, CLOSED)));
     check_revoked(world);
@@ -87,14 +90,6 @@ fn check_others<'a>(world: &mut World, others: impl Iterator<Item = &'a Credenti
             world.violate(LISTED, format!("{}, which was not theirs, no longer works", other.name));
         }
     }
-}
-
-/// Whether a credential is a lease whose token is not among the `working` ones. The cluster revokes
-/// such a lease in the background.
-fn awaits_revocation(world: &World, credential: &Credential, working: &[Credential]) -> bool {
-    let mut sources = credential.origin.sources.iter().map(|id| world.record.credential(*id));
-    credential.kind == Kind::Lease
-        && sources.any(|it| it.kind == Kind::Token && working.iter().all(|other| other.id != it.id))
 }
 
 fn has_short_lived_source(world: &World, credential: &Credential) -> bool {

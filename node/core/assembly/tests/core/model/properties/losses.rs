@@ -62,7 +62,7 @@ pub(crate) fn check_wrong_clock(world: &mut World, before: &BTreeSet<String>) {
 }
 
 /// Whether a lease's account exists although the cluster does not know the lease.
-fn is_unmanaged(world: &World, lease: &Credential) -> bool {
+pub(super) fn is_unmanaged(world: &World, lease: &Credential) -> bool {
     let (cluster, namespace) = (&world.cluster, lease.origin.namespace);
     let body = json!({"lease_id": lease.response["lease_id"]});
     let lookup = post(format!("{namespace}sys/leases/lookup"), body);

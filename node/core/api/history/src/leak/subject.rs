@@ -6,6 +6,7 @@ use conclave_barrier::HashPurpose;
 use conclave_budget::Charge;
 use conclave_kernel::endpoint::Context;
 use conclave_kernel::internal::Named;
+use conclave_kernel::internal::clock::SetBacks;
 use conclave_kernel::transaction::READ_BATCH;
 use conclave_kernel::{Error, Kernel, identity, login, namespaces, tokens};
 use conclave_mount::internal::Logins;
@@ -185,7 +186,12 @@ impl Subject {
             return Ok(());
         };
         self.is_known = true;
-        self.entity_ms = if entity.merged_ids.is_empty() { entity.created_ms } else { 0 };
+        // A set-back corrects no entity's date, which may therefore lie after its first requests.
+        let steps = SetBacks::load(tx.view().as_ref())?.steps;
+        let created_ms = steps.iter().fold(entity.created_ms, |ms, step| {
+            if ms <= step.to_ms + step.by_ms { step.event(ms) } else { ms }
+        });
+        self.entity_ms = if entity.merged_ids.is_empty() { created_ms } else { 0 };
         self.disabled_ms = entity.disabled.then_some(entity.updated_ms);
         self.enabled_entity = (!entity.disabled).then_some(entity.name);
         self.entity_ids.extend(entity.merged_ids.into_iter().chain([entity.id]));

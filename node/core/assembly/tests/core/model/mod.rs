@@ -48,6 +48,20 @@ fn a_finished_departure_leaves_no_access_and_stops_nothing_unlisted() {
 }
 
 #[test]
+fn a_restore_after_a_set_back_gives_no_all_clear_for_an_entity() {
+    let case = Case::from_steps(&[
+        ("back up", 4_066_571_587_543_007_802),
+        ("step the clock", 15_460_072_862_918_858_451),
+        ("check who can lift another's restriction", 7_021_473_134_731_219_184),
+        ("set the time back", 12_138_489_808_123_502_031),
+        ("restore a backup", 9_470_773_956_000_060_902),
+        ("revoke a leak", 225_989_822_829_951_364),
+    ]);
+    let events = case.run(&is_known).unwrap_or_else(|failure| panic!("{failure}"));
+    assert!(events.contains(&"revoke a leak") && !events.contains(&"an all-clear"), "{events:?}");
+}
+
+#[test]
 fn reports_and_restores_agree_with_real_requests() {
     explore(Scope::Access, 0..ACCESS_CASES);
 }

@@ -37,9 +37,9 @@ pub(crate) fn check(world: &mut World) -> Option<()> {
             if !items(rows)
                 .any(|row| row["path"].to_string().replace("-moved", "") == format!("{path:?}"))
             {
-                let is_orphaned = world.record.newer_copies.contains_key(&(namespace, name));
+                let is_lost = world.record.newer_copies.contains_key(&(namespace, name));
                 let evidence = format!("{path} has a synced one, and `secrets` is {rows}");
-                world.violate_after(is_orphaned.then_some(LOST_COPY), LISTED, evidence);
+                world.violate_after(is_lost.then_some(LOST_COPY), LISTED, evidence);
             }
         }
     }

@@ -57,7 +57,7 @@ pub use postgres::Postgres;
 pub use privileges::drop_privileges;
 pub use process::{built, parent_of, run, signal};
 pub use programs::{
-    Package, check_installable, faketime_library, find, install, install_all, missing_packages,
+    Package, check_installable, faketime_variables, find, install, install_all, missing_packages,
     package_of, program, tools_directory,
 };
 pub use python::python_environment;

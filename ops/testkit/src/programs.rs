@@ -120,15 +120,20 @@ pub fn program(name: &str) -> PathBuf {
     find(name).unwrap_or_else(|| panic!("{package:?} does not provide {name}"))
 }
 
-/// Returns the value of `LD_PRELOAD` with which a program takes its time from `FAKETIME`.
+/// Returns the variables with which a program takes its wall-clock time from `FAKETIME`.
 ///
 /// Never run `faketime` itself. It fails if a killed process with the same ID has left a semaphore.
 ///
 /// # Panics
 /// As [`program`].
-pub fn faketime_library() -> &'static str {
+pub fn faketime_variables() -> [(&'static str, &'static str); 3] {
     program("faketime");
-    "/usr/$LIB/faketime/libfaketimeMT.so.1"
+    [
+        ("LD_PRELOAD", "/usr/$LIB/faketime/libfaketimeMT.so.1"),
+        ("FAKETIME_DONT_FAKE_MONOTONIC", "1"),
+        // Otherwise each timed wait ends at once, and the allocator's threads use every core.
+        ("FAKETIME_FORCE_MONOTONIC_FIX", "0"),
+    ]
 }
 
 /// CI sets this variable for plain `cargo test`, which must pass where nothing is installed.

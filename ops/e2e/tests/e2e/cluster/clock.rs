@@ -4,7 +4,7 @@ use std::fs;
 use std::process::Command;
 
 use conclave_e2e::{Api, built, run};
-use conclave_testkit::{faketime_library, program, wait_for, wait_until};
+use conclave_testkit::{faketime_variables, program, wait_for, wait_until};
 use serde_json::{Value, json};
 
 use crate::cluster::deployment::Deployment;
@@ -24,11 +24,7 @@ fn a_start_with_wrong_clocks_erases_nothing_and_can_be_undone() {
     let backup = nodes.path("before.snap").display().to_string();
     cli(&nodes, 1, &old, &format!("operator snapshot save {backup}"));
 
-    let wrong = [
-        ("LD_PRELOAD", faketime_library()),
-        ("FAKETIME", "+365d"),
-        ("FAKETIME_DONT_FAKE_MONOTONIC", "1"),
-    ];
+    let wrong = [&faketime_variables()[..], &[("FAKETIME", "+365d")]].concat();
     restart(&mut nodes, &wrong);
     let admin = log_in(&nodes);
     assert_eq!(old.request("GET", "auth/token/lookup-self", Value::Null).0, 403);

@@ -6,7 +6,7 @@ use std::process::Command;
 
 use conclave_e2e::{Api, built, run};
 use conclave_fakes::Fake;
-use conclave_testkit::{Postgres, faketime_library, program, wait_until};
+use conclave_testkit::{Postgres, faketime_variables, program, wait_until};
 use serde_json::{Value, json};
 
 use super::deployment::Deployment;
@@ -31,11 +31,7 @@ fn a_restore_after_a_week_loses_no_key_or_login_and_sends_no_old_value() {
     let (backup, mut new_mounts) = (save(&nodes), Vec::new());
 
     for (day, offset, namespace) in [(3, "+3d", ""), (7, "+7d", "team/")] {
-        let clock = [
-            ("LD_PRELOAD", faketime_library()),
-            ("FAKETIME", offset),
-            ("FAKETIME_DONT_FAKE_MONOTONIC", "1"),
-        ];
+        let clock = [&faketime_variables()[..], &[("FAKETIME", offset)]].concat();
         NODES.into_iter().for_each(|node| nodes.kill(node));
         NODES.into_iter().for_each(|node| nodes.start_with(node, &clock));
         nodes.wait_for_voters(&NODES);
@@ -328,7 +324,8 @@ impl NewMounts {
             fs::write(&leaf, self.certificate["certificate"].as_str().unwrap()).unwrap();
             // A week and a minute, because OpenSSL's clock is coarser than that of the nodes.
             let output = Command::new(program("openssl"))
-                .envs([("LD_PRELOAD", faketime_library()), ("FAKETIME", "+10081m")])
+                .envs(faketime_variables())
+                .env("FAKETIME", "+10081m")
                 .args(["verify", "-crl_check", "-CAfile"])
                 .args([trusted, leaf])
                 .output()

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
 
-use conclave_testkit::{Node, built, faketime_library, program, run, wait_until};
+use conclave_testkit::{Node, built, faketime_variables, program, run, wait_until};
 use serde_json::json;
 use tempfile::TempDir;
 
@@ -74,12 +74,8 @@ fn a_block_without_the_key_thins_out_only_with_safeguards_and_never_in_vain() {
 #[test]
 #[ignore = "needs faketime, user namespaces"]
 fn nothing_is_thinned_out_during_a_clock_hold() {
-    let variables = [
-        ("LD_PRELOAD", faketime_library()),
-        ("FAKETIME_TIMESTAMP_FILE", "time"),
-        ("FAKETIME_CACHE_DURATION", "1"),
-        ("FAKETIME_DONT_FAKE_MONOTONIC", "1"),
-    ];
+    let file = [("FAKETIME_TIMESTAMP_FILE", "time"), ("FAKETIME_CACHE_DURATION", "1")];
+    let variables = [&faketime_variables()[..], &file].concat();
     let mut site = Site::start(Some(true), &variables);
     site.leave_mib(60);
     let before = site.backups();

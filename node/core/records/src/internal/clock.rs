@@ -186,10 +186,19 @@ impl SetBacks {
         self.steps.last().copied().filter(|_| self.rechecks)
     }
 
-    /// The right time of a past event whose record no pass corrects.
+    /// The latest right time of a past event whose record no pass corrects. Once the time has
+    /// passed a date again, either clock may have given it. So this corrects only a future date.
     pub fn event(&self, event_ms: u64, now_ms: u64) -> u64 {
         let step = self.steps.last().filter(|_| is_future(event_ms, now_ms));
         step.map_or(event_ms, |step| step.event(event_ms))
+    }
+
+    /// The earliest right time of such an event. It corrects every date that a wrong clock may
+    /// have given.
+    pub fn earliest(&self, event_ms: u64) -> u64 {
+        self.steps.iter().fold(event_ms, |ms, step| {
+            if ms <= step.to_ms + step.by_ms { step.event(ms) } else { ms }
+        })
     }
 
     /// The storage key.
@@ -215,6 +224,19 @@ fn get(view: &dyn LedgerView, key: &Key) -> Result<Option<Row>, Error> {
 mod tests {
     use super::*;
     use crate::pause::Pause;
+
+    #[test]
+    fn a_date_that_either_clock_may_have_given_has_two_bounds() {
+        const DAY: u64 = 86_400_000;
+        let step = SetBack { to_ms: 10 * DAY, by_ms: 5 * DAY, ..SetBack::default() };
+        let set_backs = SetBacks { steps: vec![step], ..SetBacks::default() };
+        let bounds = |day, today| {
+            [set_backs.earliest(day * DAY), set_backs.event(day * DAY, today * DAY)]
+                .map(|it| it / DAY)
+        };
+        assert_eq!([bounds(9, 11), bounds(14, 11)], [[9, 9], [9, 9]]);
+        assert_eq!([bounds(14, 20), bounds(16, 20)], [[9, 14], [16, 16]]);
+    }
 
     #[test]
     fn golden_layout() {

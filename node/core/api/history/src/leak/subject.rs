@@ -186,11 +186,7 @@ impl Subject {
             return Ok(());
         };
         self.is_known = true;
-        // A set-back corrects no entity's date, which may therefore lie after its first requests.
-        let steps = SetBacks::load(tx.view().as_ref())?.steps;
-        let created_ms = steps.iter().fold(entity.created_ms, |ms, step| {
-            if ms <= step.to_ms + step.by_ms { step.event(ms) } else { ms }
-        });
+        let created_ms = SetBacks::load(tx.view().as_ref())?.earliest(entity.created_ms);
         self.entity_ms = if entity.merged_ids.is_empty() { created_ms } else { 0 };
         self.disabled_ms = entity.disabled.then_some(entity.updated_ms);
         self.enabled_entity = (!entity.disabled).then_some(entity.name);

@@ -8,6 +8,7 @@ use std::time::Duration;
 use conclave_access::{HygieneGauges, Usage};
 use conclave_barrier::{Barrier, NewBarrier};
 use conclave_history::History;
+use conclave_history::internal::{SyncHolds, set_sync_holds};
 use conclave_kernel::audit_devices::AuditHead;
 use conclave_kernel::internal::{Review, set_managed_keys, tend_clock};
 use conclave_kernel::join_tokens::{self, JoinToken};
@@ -25,6 +26,7 @@ use conclave_kernel::{
 use conclave_mount::{Access, HeaderSelection, UndoneChanges};
 use conclave_oidc::provider;
 use conclave_ports::Ports;
+use conclave_sync::internal::{is_held, newer_copies};
 use conclave_sys_api::internal::managed_keys;
 use conclave_sys_api::{AutopilotConfig, CorsCache, CorsRules};
 use zeroize::Zeroizing;
@@ -114,7 +116,7 @@ impl Core {
         conclave_lost_writes::internal::keep_whole_journal(&pipeline.kernel)?;
         set_managed_keys(&pipeline.kernel, &managed_keys::Registry);
         let history = History::new(&pipeline.kernel);
-        conclave_history::internal::set_sync_holds(&history, conclave_sync::internal::is_held);
+        set_sync_holds(&history, SyncHolds { is_held, newer_copies });
         Ok(Self {
             history,
             pipeline: pipeline.with_reviews(REVIEWS),

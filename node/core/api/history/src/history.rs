@@ -16,6 +16,7 @@ use conclave_kernel::tokens::periods;
 use conclave_kernel::transaction::{self, update};
 use conclave_kernel::{Error, ErrorCode, Kernel, errors, rows, trash};
 use conclave_sync_state::internal::Owned;
+use futures::future::BoxFuture;
 use futures::lock::Mutex;
 use prost::Message;
 
@@ -55,10 +56,18 @@ pub struct History {
     sync_holds: OnceLock<SyncHolds>,
 }
 
-/// Returns whether a sync or channel is held. Secrets sync decides that, and depends on this crate.
-type SyncHolds = fn(&Kernel, &mut Transaction, &Owned) -> Result<bool, Error>;
+/// What secrets sync holds back. That crate decides it, and depends on this one.
+pub struct SyncHolds {
+    /// Returns whether a sync or channel is held.
+    pub is_held: fn(&Kernel, &mut Transaction, &Owned) -> Result<bool, Error>,
+    /// Lists a namespace's synced copies that may have the value of a discarded write.
+    pub newer_copies: fn(&Kernel, NamespaceId) -> NewerCopies<'_>,
+}
 
-/// Lets the lists of what a person made show which syncs and channels are held.
+/// The names of such copies as text, by their destination.
+pub type NewerCopies<'a> = BoxFuture<'a, Result<BTreeMap<String, String>, Error>>;
+
+/// Lets leak reports, and the lists of what a person made, show what secrets sync holds.
 pub fn set_sync_holds(history: &History, holds: SyncHolds) {
     history.sync_holds.get_or_init(|| holds);
 }
@@ -107,8 +116,11 @@ impl History {
         tx: &mut Transaction,
         owned: &Owned,
     ) -> Result<bool, Error> {
-        let holds = Self::of(kernel).and_then(|history| history.sync_holds.get());
-        holds.map_or(Ok(false), |holds| holds(kernel, tx, owned))
+        Self::sync_holds(kernel).map_or(Ok(false), |holds| (holds.is_held)(kernel, tx, owned))
+    }
+
+    pub(crate) fn sync_holds(kernel: &Kernel) -> Option<&SyncHolds> {
+        Self::of(kernel)?.sync_holds.get()
     }
 
     /// Starts recording. The caller must then call [`Self::flush`] several times a second.

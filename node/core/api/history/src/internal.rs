@@ -10,7 +10,7 @@ pub use crate::buffer::Buffer;
 pub use crate::config::Config;
 pub use crate::coverage::{GAPS_MAX, Gap, Gaps, Reason, Run, Runs};
 pub use crate::fingerprint::{Format, parse};
-pub use crate::history::set_sync_holds;
+pub use crate::history::{NewerCopies, SyncHolds, set_sync_holds};
 pub use crate::journal::{Evicted, Head, path};
 pub use crate::makers::Maker;
 pub use crate::origins::{Origin, entity_key};

@@ -11,11 +11,10 @@ use conclave_kernel::transaction::{ROWS_MAX, update};
 use conclave_kernel::{Error, Kernel};
 use conclave_routes::sync::Status;
 use conclave_sync_state::internal::{Hold, Review};
-use conclave_sync_state::{Deletion, Destination, DestinationId, Item, store};
+use conclave_sync_state::{Deletion, Destination, DestinationId, store};
 
-use crate::holds::{self, Holds};
-use crate::inventory::Inventory;
-use crate::reader::Reader;
+use crate::holds;
+use crate::region::Region;
 use crate::setup::{self, Setup};
 
 /// Stores in `restored` what the destinations have received from `replaced`, and holds the copies
@@ -99,49 +98,20 @@ async fn carry_destination(
     };
     let all = [regions(replaced, &before.destination)?, regions(restored, &after.destination)?];
     for region in BTreeSet::from_iter(all.concat()) {
-        let before = Side::read(replaced, &before, &region).await?;
+        let before = Region::read(replaced, &before, &region).await?;
         if !before.holds.is_surveyed {
             return Err(Error::invalid("it has not run since an earlier restore or promotion"));
         }
-        let after = Side::read(restored, &after, &region).await?;
+        let after = Region::read(restored, &after, &region).await?;
         carry_region(&before, &after, &region, &mut found).await?;
     }
     Ok(found)
 }
 
-/// One region of a destination, in the replaced or the restored state.
-struct Side<'a> {
-    reader: Reader<'a>,
-    inventory: Inventory,
-    items: BTreeMap<String, Item>,
-    holds: Holds,
-}
-
-impl<'a> Side<'a> {
-    async fn read(kernel: &'a Kernel, setup: &'a Setup, region: &str) -> Result<Self, Error> {
-        let mut tx = setup::newest(kernel, setup.namespace.id()?)?;
-        let reader = Reader { kernel, setup, now_ms: tx.view().stamped_ms().max(kernel.wall_ms()) };
-        let is_used = setup.destination.deletion() == Deletion::None
-            && setup.destination.regions.iter().any(|it| it == region);
-        let associations =
-            if is_used { store::associations(&mut tx, setup.id())? } else { Vec::new() };
-        let items = store::items(&mut tx, setup.id(), region)?.into_iter();
-        let items = items.filter(|it| it.address == setup.address).map(|it| (it.name.clone(), it));
-        let (items, holds) = (items.collect(), Holds::load(&mut tx, setup, region)?);
-        drop(tx);
-        let inventory = Inventory::of(&reader, associations).await;
-        Ok(Self { reader, inventory, items, holds })
-    }
-
-    fn item(&self, name: &str) -> Item {
-        self.reader.setup.item(name, self.items.get(name))
-    }
-}
-
 /// Stores the records and holds of one region, and then its review for the next epoch.
 async fn carry_region(
-    before: &Side<'_>,
-    after: &Side<'_>,
+    before: &Region<'_>,
+    after: &Region<'_>,
     region: &str,
     found: &mut Found,
 ) -> Result<(), Error> {
@@ -187,7 +157,7 @@ async fn carry_region(
 
 /// Returns the hold that a name needs after the restore, and its status if the hold stands against
 /// a change at once.
-fn compare(before: &Side<'_>, after: &Side<'_>, name: &str) -> (Option<Hold>, Option<Status>) {
+fn compare(before: &Region<'_>, after: &Region<'_>, name: &str) -> (Option<Hold>, Option<Status>) {
     let item = before.item(name);
     let (had, has_copy) = (before.inventory.holder(&item), holds::has_copy(&item));
     let earlier = before.holds.rows().get(name).filter(|_| !before.holds.review.is_released);

@@ -14,6 +14,7 @@ pub use crate::problems::problems;
 pub use crate::protected::{carry_blocks, keep_marks};
 pub use crate::reader::{Problem, Wanted, Yield};
 pub use crate::reconciler::set_problems;
+pub use crate::region::newer_copies;
 pub use crate::review::review;
 pub use crate::routes::{await_outcome, environments};
 pub use crate::scan::{PAGE_SECRETS_MAX, page_size};

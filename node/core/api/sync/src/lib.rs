@@ -51,6 +51,7 @@ mod pacing;
 mod reader;
 mod references;
 mod referrers;
+mod region;
 mod rights;
 mod scan;
 mod setup;

@@ -2,6 +2,7 @@
 
 mod changes;
 mod managed_keys;
+mod newer_copies;
 mod secret_rows;
 mod task_list;
 
@@ -71,6 +72,7 @@ pub(super) async fn build(
         drop(report);
         report = Report::run(trace, outcome).await?;
     }
+    report.add_newer_copies(trace).await?;
     report.add_matches(trace).await?;
     if trace.has_certificate_logins_elsewhere().await? {
         trace.unknown.insert(Reason::CertificateLogins);

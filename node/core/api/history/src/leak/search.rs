@@ -82,6 +82,10 @@ impl Leaked {
         Ok(())
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.fingerprints.is_empty()
+    }
+
     /// Finds the keys of `data` that have a leaked value. Also returns the secret in which the
     /// first of those values was read. Values shorter than `VALUE_BYTES_MIN` are ignored, because
     /// they occur in unrelated secrets.
@@ -188,9 +192,7 @@ impl<F: FnMut(Match<'_>) -> Result<(), Error> + Send> Search<'_, F> {
         pass: &mut Pass<'_>,
     ) -> Result<(), Error> {
         for namespace in namespaces {
-            if !self.leaked.fingerprints.is_empty()
-                && self.call.is_granted_in(self.kernel, namespace)
-            {
+            if !self.leaked.is_empty() && self.call.is_granted_in(self.kernel, namespace) {
                 self.namespace(namespace, pass).await?;
             }
         }

@@ -62,6 +62,27 @@ fn a_restore_after_a_set_back_gives_no_all_clear_for_an_entity() {
 }
 
 #[test]
+fn a_leak_report_lists_a_synced_copy_that_only_a_lost_write_has_made() {
+    let case = Case::from_steps(&[
+        ("connect the destinations", 2_115_875_968_885_756_571),
+        ("issue an unrelated token", 7_192_851_930_122_810_635),
+        ("revoke a token", 1_561_734_827_969_669_954),
+        ("copy or move a secret", 8_532_377_140_336_486_329),
+        ("back up", 2_524_302_481_675_720_745),
+        ("copy or move a secret", 9_265_272_464_890_637_771),
+        ("add a sync source", 15_741_533_684_414_546_691),
+        ("report a leak", 16_356_237_537_533_876_841),
+        ("restore a backup", 5_228_461_140_772_139_782),
+        ("revoke a token", 11_568_852_739_176_047_120),
+        ("delete and restore", 979_290_759_903_630_280),
+        ("read a secret", 13_301_180_580_465_707_468),
+        ("report a leak", 12_988_846_531_871_829_549),
+    ]);
+    let events = case.run(&is_known).unwrap_or_else(|failure| panic!("{failure}"));
+    assert!(events.contains(&"a leaked value that only a destination has"), "{events:?}");
+}
+
+#[test]
 fn reports_and_restores_agree_with_real_requests() {
     explore(Scope::Access, 0..ACCESS_CASES);
 }

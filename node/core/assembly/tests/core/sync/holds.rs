@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use conclave_fakes::{GitHub, GitLab, SecretStore, Webhook};
+use conclave_history::Flush;
+use conclave_kernel::testing::finish;
 use conclave_kernel::{ErrorCode, Operation};
 use serde_json::{Value, json};
 
@@ -103,6 +105,43 @@ fn joined(pairs: BTreeMap<String, String>) -> String {
 }
 
 const TEMPLATE: &str = "{{ .SecretBaseName }}";
+
+#[test]
+fn a_leak_report_names_the_copies_whose_values_are_lost() {
+    for is_in_place in [true, false] {
+        let it = Synced::new(GitLab::default(), &["CHANGED", "DELETED", "SAME"]);
+        let history = it.site.core.history();
+        history.start();
+        finish(history.flush(Flush::Now, |batch| history.append("local", batch))).unwrap();
+        let changes =
+            || ["CHANGED", "DELETED", "LATER"].iter().for_each(|name| it.put(name, "new"));
+        if is_in_place {
+            let backup = it.site.back_up();
+            changes();
+            it.site.restore(backup);
+        } else {
+            it.lose(changes);
+        }
+        it.site.run_for(700, 50_000);
+        it.delete("DELETED");
+        it.site.write_policy("reader", r#"path "secret/*" { capabilities = ["read"] }"#);
+        let token = it.site.create_token(&json!({"policies": ["reader"]}));
+        let tasks = || {
+            let report = it.site.write("sys/access/leak/report", &json!({"token": token})).unwrap();
+            let tasks = report["manual"].as_array().unwrap().iter();
+            String::from_iter(
+                tasks.filter(|task| task["path"] == it.path).flat_map(|it| it["action"].as_str()),
+            )
+        };
+        assert_eq!(tasks(), "", "no value has leaked");
+        it.site.get_as(&token, "secret/data/r/SAME").unwrap();
+        assert!(tasks().contains(r#": "CHANGED", "LATER"."#), "{}", tasks());
+        it.reconcile(&json!({"release_held": true}));
+        assert!(tasks().contains(r#": "LATER"."#), "{}", tasks());
+        it.reconcile(&json!({"delete_orphaned": true}));
+        assert_eq!(tasks(), "");
+    }
+}
 
 #[test]
 fn changed_copies_are_held_until_they_are_released() {

@@ -1,17 +1,19 @@
 //! A leak report lists every copy of a leaked value, also those that a sync has made.
 
+use serde_json::Value;
+
 use super::leak;
 use crate::model::actions::sync;
-use crate::model::cluster::{items, post};
-use crate::model::destination::Delivery;
+use crate::model::cluster::{items, post, text};
+use crate::model::destination::{DESTINATION, Delivery};
 use crate::model::timeline::covers;
 use crate::model::world::World;
 
-pub(crate) const LISTED: &str = "every copy of a leaked value is listed";
-pub(crate) const LOST_COPY: &str = "the write that made the copy was lost";
+const LISTED: &str = "every copy of a leaked value is listed";
 
 /// Requests a report, and compares it with the secrets and the destinations. A synced copy is
-/// listed by the row of its secret, because rotating the secret replaces the copy.
+/// listed by the row of its secret, because rotating the secret replaces the copy. If a restore has
+/// discarded its write, a task of its destination names it.
 pub(crate) fn check(world: &mut World) -> Option<()> {
     sync::run(world);
     let subject = leak::choose_subject(world)?;
@@ -34,12 +36,20 @@ pub(crate) fn check(world: &mut World) -> Option<()> {
         if passwords.iter().any(|it| seen.contains(it)) {
             world.events.push("a leaked value at a destination");
             let rows = &report["secrets"];
-            if !items(rows)
-                .any(|row| row["path"].to_string().replace("-moved", "") == format!("{path:?}"))
+            let is_row = |it: &Value| text(&it["path"]).replace("-moved", "") == path;
+            let is_task = |it: &Value| {
+                [base, text(&it["path"])].concat() == [namespace, DESTINATION].concat()
+                    && text(&it["action"]).contains(&format!("{name:?}"))
+            };
+            if items(rows).any(is_row) {
+                continue;
+            }
+            if world.record.newer_copies.contains_key(&(namespace, name.clone()))
+                && items(&report["manual"]).any(is_task)
             {
-                let is_lost = world.record.newer_copies.contains_key(&(namespace, name));
-                let evidence = format!("{path} has a synced one, and `secrets` is {rows}");
-                world.violate_after(is_lost.then_some(LOST_COPY), LISTED, evidence);
+                world.events.push("a leaked value that only a destination has");
+            } else {
+                world.violate(LISTED, format!("{path} has a synced one, and `secrets` is {rows}"));
             }
         }
     }

@@ -1,4 +1,6 @@
-// All browser tests, in one browser. The last file kills a node.
+// All browser tests, in one browser. The first two files stop the servers that only they need,
+// because idle nodes use CPU time. The last file kills a node of the shared cluster.
+import "./regions.js";
 import "./sign-in.js";
 import "./secrets.js";
 import "./folders.js";

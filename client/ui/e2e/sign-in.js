@@ -2,7 +2,8 @@ import assert from "node:assert/strict";
 import { address, api, createUser, flow, servers } from "./support.js";
 
 flow("initialize and unseal", async (tab) => {
-  await tab.open("", servers.uninitialized);
+  const node = servers.uninitialized;
+  await tab.open("", node.address);
   await tab.see("Initialize the cluster");
   await tab.audit("initialize");
   await tab.submit({ "Key shares": "3", Threshold: "2" }, "Initialize");
@@ -12,7 +13,7 @@ flow("initialize and unseal", async (tab) => {
     await tab.value("Share 3"),
   ];
   await tab.audit("keys");
-  await fetch(`${servers.uninitialized}/v1/sys/seal`, {
+  await fetch(`${node.address}/v1/sys/seal`, {
     method: "POST",
     headers: { "X-Vault-Token": token },
   });
@@ -33,6 +34,7 @@ flow("initialize and unseal", async (tab) => {
   await tab.row("root").getByRole("link").click();
   await tab.press("Revoke");
   await tab.see("Nobody else can manage");
+  process.kill(node.pid, "SIGKILL");
 });
 
 flow("token sign-in, headers and namespaces", async (tab) => {

@@ -31,8 +31,12 @@ fn every_flow_works_in_chromium() {
         "address": cluster.follower().address,
         "token": Cluster::TOKEN,
         "pids": pids,
-        "uninitialized": uninitialized.api.address,
-        "regions": {"west": west.address, "token": west.token(), "east": regions.nodes[0].pid},
+        "uninitialized": {"address": uninitialized.api.address, "pid": uninitialized.pid},
+        "regions": {
+            "west": west.address,
+            "token": west.token(),
+            "pids": {"east": regions.nodes[0].pid, "west": regions.nodes[1].pid},
+        },
         "aws": {
             "access_key": moto.access_key, "secret_key": moto.secret_key,
             "iam_endpoint": moto.endpoint, "sts_endpoint": moto.endpoint,
@@ -51,8 +55,8 @@ fn every_flow_works_in_chromium() {
     });
     let status = browser::flows("e2e/main.js", cluster.directory(), servers).status();
     assert!(status.expect("node starts").success());
-    // The flows kill the eastern node, and whichever node leads the cluster.
-    regions.nodes[0].watchdog().expect_exit();
+    // The flows kill the nodes outside the cluster, and whichever node leads it.
+    regions.nodes.iter().chain([&uninitialized]).for_each(|node| node.watchdog().expect_exit());
     if let Some(killed) = cluster.nodes.iter().find(|node| parent_of(node.pid).is_none()) {
         killed.watchdog().expect_exit();
     }

@@ -50,27 +50,53 @@ pub(crate) fn program(commit: &str, name: &str) -> anyhow::Result<PathBuf> {
 /// directory only with each other, and hold no lock that today's `cargo test` needs.
 fn build(commit: &str, name: &str, source: &Path) -> anyhow::Result<()> {
     export(commit, source)?;
-    use_current_profiles(&source.join("Cargo.toml"))?;
+    use_quick_profile(&source.join("Cargo.toml"))?;
     std::fs::copy(step::root().join(".cargo/config.toml"), source.join(".cargo/config.toml"))?;
-    let mut build = step::cargo(&["build", "--quiet", "--locked", "--workspace", "--bin", name]);
+    let mut build = step::cargo(&["build", "--quiet", "--locked", "--bin", name]);
+    // The first two releases have no such features.
+    let has_features = name == "conclaved" && !ALL[..2].contains(&commit);
+    build.args(if has_features { &FEWER_DRIVERS[..] } else { &["--workspace"] });
     build.current_dir(source).env("CARGO_TARGET_DIR", source.join("target"));
     build.env("CARGO_BUILD_BUILD_DIR", step::built_folder()?.with_file_name("released"));
-    build.env("CARGO_INCREMENTAL", "0").env("CARGO_PROFILE_DEV_CODEGEN_UNITS", "1");
+    // Its warnings are of no use, and lints take time.
+    build.env("RUSTFLAGS", "--cap-lints=allow");
     let job = Job::new(format!("build of {name} of release {commit}"), build).at_low_priority();
     step::run(&job.name, job.command)
 }
 
-/// Replaces a release's build profiles with today's. Builds share dependencies only if their
-/// profiles are equal, and the first releases optimized every dependency. None of the release's own
-/// crates is optimized, because its short runs would not repay the time.
-fn use_current_profiles(manifest: &Path) -> anyhow::Result<()> {
+/// Replaces a release's build profiles with [`PROFILE`].
+fn use_quick_profile(manifest: &Path) -> anyhow::Result<()> {
     let released = std::fs::read_to_string(manifest)?;
-    let current = std::fs::read_to_string(step::root().join("Cargo.toml"))?;
-    let start = |manifest: &str| manifest.find("\n[profile").context("a manifest has no profile");
-    let profiles = current[start(&current)?..].split_inclusive('\n');
-    let profiles = String::from_iter(profiles.filter(|line| !line.starts_with("conclave-")));
-    Ok(std::fs::write(manifest, [&released[..start(&released)?], &profiles].concat())?)
+    let (rest, _) = released.split_once("\n[profile").context("a manifest has no profile")?;
+    Ok(std::fs::write(manifest, [rest, PROFILE].concat())?)
 }
+
+/// A release runs for seconds, and takes minutes to compile. So only the loops that every login or
+/// request needs are optimized, and there is no code for unwinding: any panic fails a test anyway.
+const PROFILE: &str = r#"
+[profile.dev]
+codegen-units = 1
+debug = false
+debug-assertions = false
+incremental = false
+lto = "off"
+overflow-checks = false
+panic = "abort"
+
+[profile.dev.package]
+bcrypt.opt-level = 3
+blowfish.opt-level = 3
+ring.opt-level = 1
+zeroize.opt-level = 1
+"#;
+
+/// Selects a server without the database drivers that no upgrade uses.
+const FEWER_DRIVERS: [&str; 4] = [
+    "--package=conclave-server",
+    "--no-default-features",
+    "--features",
+    "aws,azure,gcp,postgresql",
+];
 
 /// Compiles every crate of each release but the first against today's versions of the crates that
 /// it uses. That fails if a public item that they use was removed or changed.

@@ -164,5 +164,5 @@ pub(crate) const RETAINED: &str = "warning: retained copies are not deleted, bec
 const DETACHED: &str = "warning: detached sources send nothing, because their mount is disabled\n\
     hint: `conclave doctor` shows the command that attaches or removes each\n";
 const ORPHANED: &str = "warning: orphaned copies have had no source since a restore or promotion\nhint: \
-    read them back with `conclave sync import`, or delete them with `conclave sync reconcile \
-    -delete-orphaned DESTINATION`\n";
+    read them back with `conclave sync import` if the platform allows that, or delete them with \
+    `conclave sync reconcile -delete-orphaned DESTINATION`\n";

@@ -56,7 +56,7 @@ const CONFIRMATIONS = [
     field: "delete_orphaned",
     label: "Delete orphans",
     about:
-      "Orphaned copies have had no source since a restore or promotion. conclave sync import reads them back.",
+      "Orphaned copies have had no source since a restore or promotion. conclave sync import reads them back if the platform allows that.",
     consequence: "The orphaned copies are deleted at the platform.",
   },
   {

@@ -208,7 +208,7 @@ impl Found {
             "copies without a source in the backup",
             format!(
                 "they stay until `conclave sync reconcile -delete-orphaned {id}`, and `conclave \
-                 sync import` reads them back"
+                 sync import` reads them back if the platform allows that"
             ),
         );
         let all = [held, orphaned].into_iter().filter(|(names, ..)| !names.is_empty());

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
+use conclave_core::testing::parsed;
 use conclave_fakes::{GitHub, GitLab, SecretStore, Webhook};
 use conclave_history::Flush;
 use conclave_kernel::testing::finish;
@@ -124,10 +125,14 @@ fn a_leak_report_names_the_copies_whose_values_are_lost() {
         }
         it.site.run_for(700, 50_000);
         it.delete("DELETED");
+        // The history has a gap until the node reports again.
+        finish(history.flush(Flush::Now, |batch| history.append("local", batch))).unwrap();
+        it.site.wait_ms(1000);
         it.site.write_policy("reader", r#"path "secret/*" { capabilities = ["read"] }"#);
         let token = it.site.create_token(&json!({"policies": ["reader"]}));
         let tasks = || {
             let report = it.site.write("sys/access/leak/report", &json!({"token": token})).unwrap();
+            assert_eq!(report["unknown"], json!([]), "{is_in_place}: {report}");
             let tasks = report["manual"].as_array().unwrap().iter();
             String::from_iter(
                 tasks.filter(|task| task["path"] == it.path).flat_map(|it| it["action"].as_str()),
@@ -140,6 +145,36 @@ fn a_leak_report_names_the_copies_whose_values_are_lost() {
         assert!(tasks().contains(r#": "LATER"."#), "{}", tasks());
         it.reconcile(&json!({"delete_orphaned": true}));
         assert_eq!(tasks(), "");
+    }
+}
+
+#[test]
+fn a_leak_report_names_the_held_copies_if_it_cannot_tell_what_was_read() {
+    let it = Synced::new(GitLab::default(), &["A"]);
+    let history = it.site.core.history();
+    history.start();
+    finish(history.flush(Flush::Now, |batch| history.append("local", batch))).unwrap();
+    it.site.write_policy("reader", r#"path "secret/*" { capabilities = ["read"] }"#);
+    it.site.write_policy(
+        "reporter",
+        r#"path "sys/access/leak/*" { capabilities = ["update", "sudo"] }"#,
+    );
+    let token = |policy| it.site.create_token(&json!({"policies": [policy]}));
+    let (early, backup) = (token("reader"), it.site.back_up());
+    it.put("A", "new");
+    it.site.get_as(&early, "secret/data/r/A").unwrap();
+    it.site.restore(backup);
+    it.settle();
+    let late = token("reader");
+    it.site.get_as(&late, "secret/data/r/A").unwrap();
+    for (caller, leaked, reason) in [
+        (it.site.root_token.clone(), early, "discarded_writes"),
+        (token("reporter"), late, "secrets_skipped"),
+    ] {
+        let report = it.site.post_as(&caller, "sys/access/leak/report", &json!({"token": leaked}));
+        let report = parsed(report.unwrap().data);
+        assert!(report["unknown"].to_string().contains(reason), "{report}");
+        assert!(report["manual"].to_string().contains(&it.path), "{report}");
     }
 }
 

@@ -82,6 +82,20 @@ fn dissociate(site: &Bench, destination: &str, path: &str) {
 }
 
 #[test]
+fn the_task_for_a_childs_held_copy_names_its_namespace() {
+    let (site, _) = site();
+    let (path, _fake) = in_namespace(&site, "team");
+    let (token, backup) = (admin_token(&site), site.back_up());
+    site.write("team/kv/a", &json!({"k": "2"})).unwrap();
+    site.run_for(2, 500);
+    site.restore(backup);
+    let report = site.write(REPORT, &json!({"token": token})).unwrap();
+    let tasks = rows(&report["manual"], "path action");
+    let task = tasks.iter().find(|it| it.starts_with(&path)).expect("a task");
+    assert!(task.contains("reconcile -namespace=NAMESPACE") && task.contains("team/"), "{task}");
+}
+
+#[test]
 fn each_sent_version_is_a_read_even_if_its_outcome_is_unknown() {
     let (site, _) = site();
     site.associate(HOOK, "secret/app/a");

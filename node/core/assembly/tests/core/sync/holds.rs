@@ -82,6 +82,11 @@ impl<S: SecretStore> Synced<S> {
         warnings.join("\n")
     }
 
+    fn flush_history(&self) {
+        let history = self.site.core.history();
+        finish(history.flush(Flush::Now, |batch| history.append("local", batch))).unwrap();
+    }
+
     /// Runs `changes`, and then loses them without a trace, as a restore into a new cluster does.
     fn lose(&self, changes: impl FnOnce()) {
         let restore = self.site.ledger.back_up();
@@ -111,9 +116,8 @@ const TEMPLATE: &str = "{{ .SecretBaseName }}";
 fn a_leak_report_names_the_copies_whose_values_are_lost() {
     for is_in_place in [true, false] {
         let it = Synced::new(GitLab::default(), &["CHANGED", "DELETED", "SAME"]);
-        let history = it.site.core.history();
-        history.start();
-        finish(history.flush(Flush::Now, |batch| history.append("local", batch))).unwrap();
+        it.site.core.history().start();
+        it.flush_history();
         let changes =
             || ["CHANGED", "DELETED", "LATER"].iter().for_each(|name| it.put(name, "new"));
         if is_in_place {
@@ -126,7 +130,7 @@ fn a_leak_report_names_the_copies_whose_values_are_lost() {
         it.site.run_for(700, 50_000);
         it.delete("DELETED");
         // The history has a gap until the node reports again.
-        finish(history.flush(Flush::Now, |batch| history.append("local", batch))).unwrap();
+        it.flush_history();
         it.site.wait_ms(1000);
         it.site.write_policy("reader", r#"path "secret/*" { capabilities = ["read"] }"#);
         let token = it.site.create_token(&json!({"policies": ["reader"]}));
@@ -151,9 +155,8 @@ fn a_leak_report_names_the_copies_whose_values_are_lost() {
 #[test]
 fn a_leak_report_names_the_held_copies_if_it_cannot_tell_what_was_read() {
     let it = Synced::new(GitLab::default(), &["A"]);
-    let history = it.site.core.history();
-    history.start();
-    finish(history.flush(Flush::Now, |batch| history.append("local", batch))).unwrap();
+    it.site.core.history().start();
+    it.flush_history();
     it.site.write_policy("reader", r#"path "secret/*" { capabilities = ["read"] }"#);
     it.site.write_policy(
         "reporter",

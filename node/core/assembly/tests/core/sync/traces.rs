@@ -90,9 +90,10 @@ fn the_task_for_a_childs_held_copy_names_its_namespace() {
     site.run_for(2, 500);
     site.restore(backup);
     let report = site.write(REPORT, &json!({"token": token})).unwrap();
-    let tasks = rows(&report["manual"], "path action");
-    let task = tasks.iter().find(|it| it.starts_with(&path)).expect("a task");
-    assert!(task.contains("reconcile -namespace=NAMESPACE") && task.contains("team/"), "{task}");
+    let task = report["manual"].as_array().unwrap().iter().find(|it| it["path"] == path);
+    let action = task.expect("a task")["action"].as_str().unwrap();
+    assert!(action.contains("reconcile -namespace=NAMESPACE "), "{action}");
+    assert!(action.ends_with(r#"where NAMESPACE is "team/"."#), "{action}");
 }
 
 #[test]

@@ -10,7 +10,7 @@ use conclave_sync_state::{Deletion, Destination, Item, store};
 use crate::holds::{self, Holds};
 use crate::inventory::Inventory;
 use crate::reader::Reader;
-use crate::setup::{self, Setup};
+use crate::setup::{self, Epoch, Setup};
 
 /// One region of a destination: what its sources yield, its records and its holds.
 pub(crate) struct Region<'a> {
@@ -61,6 +61,9 @@ impl<'a> Region<'a> {
 pub fn newer_copies(kernel: &Kernel, namespace: NamespaceId) -> NewerCopies<'_> {
     Box::pin(async move {
         let mut found = BTreeMap::new();
+        if Epoch::of(&kernel.transaction())?.is_first() {
+            return Ok(found);
+        }
         let destinations = store::destinations(&mut setup::newest(kernel, namespace)?)?;
         for destination in destinations {
             let id = destination.id.clone();

@@ -57,7 +57,7 @@ pub(crate) struct Epoch {
 }
 
 impl Epoch {
-    fn of(tx: &Transaction) -> Result<Self, Error> {
+    pub(crate) fn of(tx: &Transaction) -> Result<Self, Error> {
         let mut epoch = Self { number: tx.view().epoch(), began_ms: 0 };
         if !epoch.is_first() {
             epoch.began_ms = tx.view().epoch_began_ms().map_err(errors::from_ledger)?;

@@ -7,7 +7,9 @@ use conclave_core::testing::parsed;
 use conclave_fakes::{GitHub, GitLab, SecretStore, Webhook};
 use conclave_history::Flush;
 use conclave_kernel::testing::finish;
+use conclave_kernel::transaction::update;
 use conclave_kernel::{ErrorCode, Operation};
+use conclave_sync_state::{Destination, store};
 use serde_json::{Value, json};
 
 use super::Site;
@@ -178,6 +180,32 @@ fn a_leak_report_names_the_held_copies_if_it_cannot_tell_what_was_read() {
         let report = parsed(report.unwrap().data);
         assert!(report["unknown"].to_string().contains(reason), "{report}");
         assert!(report["manual"].to_string().contains(&it.path), "{report}");
+    }
+}
+
+#[test]
+fn after_a_restore_a_leak_report_names_all_copies_of_an_unreadable_destination() {
+    for is_restored in [false, true] {
+        let it = Synced::new(GitLab::default(), &["A"]);
+        it.site.core.history().start();
+        it.flush_history();
+        if is_restored {
+            it.site.restore(it.site.back_up());
+            it.settle();
+        }
+        it.put("B", "new");
+        let damage = update(&it.site.barrier, |tx, _| {
+            let stored = store::destinations(tx)?.remove(0);
+            store::put_destination(tx, &Destination { settings: vec![0xff], ..stored })
+        });
+        finish(damage).unwrap();
+        it.site.write_policy("reader", r#"path "secret/*" { capabilities = ["read"] }"#);
+        let token = it.site.create_token(&json!({"policies": ["reader"]}));
+        it.site.get_as(&token, "secret/data/r/A").unwrap();
+        let report = it.site.write("sys/access/leak/report", &json!({"token": token})).unwrap();
+        let mut actions = report["manual"].as_array().unwrap().iter().map(|task| &task["action"]);
+        let names_all = |action: &Value| action.as_str().unwrap().contains(r#"value: "A", "B"."#);
+        assert_eq!(actions.any(names_all), is_restored, "{report}");
     }
 }
 

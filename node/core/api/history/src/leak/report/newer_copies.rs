@@ -20,7 +20,7 @@ impl Report<'_> {
         let gaps = [Reason::HistoryGap, Reason::DiscardedWrites, Reason::SecretsSkipped];
         let may_have_read =
             !self.leaked.is_empty() || gaps.iter().any(|it| trace.unknown.contains(it));
-        let sync = History::sync_holds(kernel).filter(|_| epoch > 1 && may_have_read);
+        let sync = History::sync_holds(kernel).filter(|_| may_have_read);
         let Some(sync) = sync else { return Ok(()) };
         for namespace in trace.namespaces.iter().filter(|it| call.is_granted_in(kernel, it)) {
             let prefix = namespace.below(&call.location.namespace.path).unwrap_or_default();

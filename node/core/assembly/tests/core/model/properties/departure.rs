@@ -1,10 +1,11 @@
 //! Once a removed person's tasks are done, nothing that they made, read or wrote opens anything, and
 //! no application has lost access that was not listed.
 
+use conclave_kernel::{Error, ErrorCode};
 use serde_json::{Value, json};
 
 use super::leak::{check_revoked, works};
-use super::losses::is_unmanaged;
+use super::losses::look_up;
 use crate::model::actions::{operations, secrets};
 use crate::model::cluster::{items, post, text};
 use crate::model::record::{Credential, Kind, Password};
@@ -27,8 +28,11 @@ pub(crate) fn check(world: &mut World) -> Option<()> {
     let is_theirs = |credential: &Credential| theirs.iter().any(|it| it.id == credential.id);
     let before = working(world);
     // The account of a lease that has ended already is deleted in the background.
+    // Its namespace may be in the trash. A locked namespace keeps its leases.
+    let is_unknown = |it: Error| it.message == "invalid lease" || it.code == ErrorCode::NotFound;
     let has_ended = |it: &Credential| {
-        it.kind == Kind::Lease && (world.record.spent.contains(&it.id) || is_unmanaged(world, it))
+        it.kind == Kind::Lease
+            && (world.record.spent.contains(&it.id) || look_up(world, it).is_err_and(is_unknown))
     };
     let others = Vec::from_iter(before.iter().filter(|it| !is_theirs(it) && !has_ended(it)));
     let removal =

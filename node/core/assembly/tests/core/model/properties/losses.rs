@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use conclave_kernel::Error;
 use serde_json::{Value, json};
 
 use crate::model::actions::{operations, secrets, trash};
@@ -61,13 +62,16 @@ pub(crate) fn check_wrong_clock(world: &mut World, before: &BTreeSet<String>) {
     }
 }
 
-/// Whether a lease's account exists although the cluster does not know the lease.
-pub(super) fn is_unmanaged(world: &World, lease: &Credential) -> bool {
+/// Whether a lease's account exists although the cluster does not show the lease.
+fn is_unmanaged(world: &World, lease: &Credential) -> bool {
+    world.cluster.database.has(&lease.secret) && look_up(world, lease).is_err()
+}
+
+pub(super) fn look_up(world: &World, lease: &Credential) -> Result<Value, Error> {
     let (cluster, namespace) = (&world.cluster, lease.origin.namespace);
     let body = json!({"lease_id": lease.response["lease_id"]});
     let lookup = post(format!("{namespace}sys/leases/lookup"), body);
-    cluster.database.has(&lease.secret)
-        && cluster.send(Some(&cluster.bench.root_token), &lookup).is_err()
+    cluster.send(Some(&cluster.bench.root_token), &lookup)
 }
 
 fn path(write: &Write) -> String {

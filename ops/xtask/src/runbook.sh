@@ -107,20 +107,24 @@ start() {
     conclaved server --config "$1" >>"$1.log" 2>&1 &
     echo $! >"$1.pid"
     disown
-    until (: <>"/dev/tcp/127.0.0.1/$(port "$1")") 2>/dev/null; do
+    until listens "$(port "$1")"; do
         kill -0 $! || { tail "$1.log" && return 1; }
         sleep 0.1
     done
 }
 
+# Returns when the node has released its data directory and both ports, which happens in any order.
 stop() {
     [[ -f $1.pid ]] || return 0
     kill "-$2" "$(<"$1.pid")"
     rm "$1.pid"
     flock "$1/data/lock" true
+    while listens "$(port "$1")" || listens $(($(port "$1") + 1)); do sleep 0.1; done
 }
 
 port() { echo $((PORT + 2 * ${1##*-})); }
+
+listens() { (: <>"/dev/tcp/127.0.0.1/$1") 2>/dev/null; }
 
 # The rest is for a page's `run:` comments, which cause the loss.
 

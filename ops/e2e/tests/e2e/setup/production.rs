@@ -80,16 +80,14 @@ fn the_production_page_gives_three_nodes_with_off_site_backups_and_a_drill() {
     let id = admin.get("sys/seal-status")["cluster_id"].take();
     let endpoint = format!("aws_s3_endpoint = {:?}\naws_s3_bucket", moto.endpoint);
     let blocks = example("hcl", "aws-s3").replace("aws_s3_bucket", &endpoint);
-    for (machine, process) in machines.iter().zip(&mut running) {
+    for machine in &machines {
         fs::write(machine.path("site.hcl"), blocks.replace("CLUSTER_ID", text(&id))).unwrap();
         // The CA of nodes with IP addresses may certify only private domains.
         let listener = example("hcl", "tls_auto_names").replace("example.com", "internal");
         machine.edit_config("tls_auto = true", &listener);
         run(&mut machine.verify());
-        process.signal("KILL");
-        let lock = fs::File::open(machine.path("data/lock")).unwrap();
-        lock.lock().and_then(|()| lock.unlock()).unwrap();
-        *process = start(machine);
+        drop(running.remove(0));
+        running.push(start(machine));
         machine.api().retrying(&[474, 503]).wait_for_status("sys/health?standbyok=true", 200);
     }
     let status = "sys/storage/raft/snapshot-auto/status/offsite";

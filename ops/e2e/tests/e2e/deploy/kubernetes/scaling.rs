@@ -45,7 +45,7 @@ pub(super) fn lowering_the_values_removes_members_without_a_failed_write(release
     let data = pods[1].root.join("vault/data/raft");
     wait_until("the data to be set aside", || data.join("set-aside-1/node").exists());
     upgrade("voters=3");
-    processes[1].signal("KILL");
-    processes[1] = pods[1].start();
+    drop(processes.remove(1));
+    processes.insert(1, pods[1].start());
     wait_for_members(&first, 2, 0);
 }

@@ -19,8 +19,13 @@ fn an_old_half_that_forgot_the_survivor_is_reported_avoided_and_fenced() {
     east.retrying(&[400, 503]).post(REMOVE, json!({"server_id": "east-2"}));
     std::fs::remove_dir_all(cluster.nodes[1].directory().join("data")).unwrap();
     cluster.restart("east-2");
+    // A promotion seals the node briefly, so it closes its connections a few seconds later. A write
+    // that the proxy sent at that moment would have an unknown outcome.
+    let mut idle = west.connect().unwrap();
+    idle.write_all(&west.encode("GET", "sys/seal-status", &[], &[])).unwrap();
     promote(&cluster, "west", &[]);
     put(&cluster.api("east-2"), "old");
+    idle.read_to_end(&mut Vec::new()).expect("the node closes the connection");
     clients_avoid_the_old_half(&cluster);
 
     cluster.kill("west");

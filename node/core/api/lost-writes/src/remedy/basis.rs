@@ -69,7 +69,7 @@ pub async fn keep_advice(cx: &mut Context<'_>, path: &str) -> Result<(), Error> 
     Ok(())
 }
 
-/// Like [`derive`], for a route.
+/// Like [`derive()`], for a route.
 async fn current(
     cx: &mut Context<'_>,
     mut tx: Transaction,

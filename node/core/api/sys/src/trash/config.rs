@@ -20,7 +20,7 @@ const PAUSED: &str = "the cluster is paused, so expired entries are only hidden 
 const REVIVED: &str =
     "the cluster is paused, so expired entries that were not erased yet may be restorable again";
 
-/// Reads the settings. With a `retention`, it is the dry run of [`write`].
+/// Reads the settings. With a `retention`, it is the dry run of [`write()`].
 pub(super) async fn read(
     cx: &mut Context<'_>,
     query: ConfigRequest,

@@ -4,6 +4,8 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
+	"fmt"
+	"log"
 	"os"
 	"path/filepath"
 	"time"
@@ -35,20 +37,36 @@ func (engine *secretsEngine) rotateRoot(ctx context.Context, request *logical.Re
 	return nil, errors.Join(err, request.Storage.Put(ctx, &logical.StorageEntry{Key: "password", Value: password}))
 }
 
-// keepRotating rotates in the background, each time under a WAL entry, until a step fails.
+// rotateUnderWAL rotates as a plugin's own timer does: under a WAL entry, and outside any request.
+func (engine *secretsEngine) rotateUnderWAL(request *logical.Request) error {
+	ctx := context.Background()
+	id, err := framework.PutWAL(ctx, request.Storage, "rotation", nil)
+	if err != nil {
+		return err
+	}
+	if _, err = engine.rotateRoot(ctx, request); err != nil {
+		return err
+	}
+	return framework.DeleteWAL(ctx, request.Storage, id)
+}
+
+// keepRotating rotates in the background until a step fails.
 func (engine *secretsEngine) keepRotating(_ context.Context, request *logical.Request) (*logical.Response, error) {
 	go func() {
-		ctx := context.Background()
-		for {
-			id, err := framework.PutWAL(ctx, request.Storage, "rotation", nil)
-			if err == nil {
-				_, err = engine.rotateRoot(ctx, request)
-			}
-			if err != nil || framework.DeleteWAL(ctx, request.Storage, id) != nil {
-				return
-			}
+		for engine.rotateUnderWAL(request) == nil {
 		}
 	}()
+	return nil, nil
+}
+
+// rotateAtCleanup starts a rotation when the host stops the backend, and writes its error to the file "cleanup".
+func (engine *secretsEngine) rotateAtCleanup(_ context.Context, request *logical.Request) (*logical.Response, error) {
+	engine.Clean = func(context.Context) {
+		outcome := fmt.Append(nil, engine.rotateUnderWAL(request))
+		if err := os.WriteFile(filepath.Join(engine.config["directory"], "cleanup"), outcome, 0o600); err != nil {
+			log.Print(err)
+		}
+	}
 	return nil, nil
 }
 

@@ -58,6 +58,7 @@ func newSecretsEngine(ctx context.Context, config *logical.BackendConfig) (logic
 		items, route("(?:.*/)?echo", engine.echo), route("respond", respond), route("storage", useStorage),
 		route("creds", engine.issue), route("system", engine.describeSystem), route("exit", exitAfterCall),
 		route("callback", engine.callHost), route("fail", fail), route("outside/keep-rotating", engine.keepRotating),
+		route("outside/rotate-at-cleanup", engine.rotateAtCleanup),
 	}
 	engine.PathsSpecial = &logical.Paths{Unauthenticated: []string{"public/+/echo"}, Root: []string{"admin/*"}}
 	engine.Secrets = []*framework.Secret{{Type: "account", Renew: callback(renewAccount), Revoke: callback(revokeAccount)}}

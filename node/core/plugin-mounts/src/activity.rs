@@ -34,12 +34,9 @@ impl Activity {
         self.handlers.clone()
     }
 
-    /// Opens the entry at `key`, if it is in the WAL. A hand-over or a drain refuses it, unless it
-    /// may belong to a running handler, which must be able to finish.
+    /// Opens the WAL entry at `key`. A hand-over or a drain refuses it, unless it may belong to a
+    /// running handler, which must be able to finish.
     pub(crate) fn open_entry(&self, scope: &Scope, key: &str) -> Result<(), Error> {
-        if !key.starts_with("wal/") || key.len() > KEY_BYTES_MAX {
-            return Ok(());
-        }
         let (kernel, mut state) = (scope.kernel()?, self.state());
         let (calls, mount) = (&kernel.outside_calls, &scope.mount.id);
         let pass = if Arc::strong_count(&self.handlers) > 1 || state.entries.contains_key(key) {
@@ -77,6 +74,11 @@ impl Activity {
     fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+/// Whether `key` names a WAL entry.
+pub(crate) fn is_entry(key: &str) -> bool {
+    key.starts_with("wal/") && key.len() <= KEY_BYTES_MAX
 }
 
 /// Less than the default `hand_over_timeout`, so that an abandoned entry causes no timeout.

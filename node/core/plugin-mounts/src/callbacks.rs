@@ -9,9 +9,9 @@ use conclave_plugin::{Callbacks, Status};
 use futures::future::BoxFuture;
 use prost::Message;
 
-use crate::activity::Activity;
+use crate::activity::{self, Activity};
 use crate::events::Events;
-use crate::scope::Scope;
+use crate::scope::{self, Scope};
 use crate::wire::{self, Text, decode};
 use crate::{keys, system_view};
 
@@ -53,8 +53,9 @@ impl Services {
 
     async fn put(&self, entry: wire::Entry) -> Result<(), Error> {
         let (scope, row) = (&self.scope, keys::row(&entry.key));
-        if let Some(activity) = self.activity.upgrade() {
-            activity.open_entry(scope, &entry.key)?;
+        if activity::is_entry(&entry.key) {
+            // A stopped backend can write until it is replaced, but nothing would wait for its work.
+            self.activity.upgrade().ok_or_else(scope::read_only)?.open_entry(scope, &entry.key)?;
         }
         let result = scope.write(|tx| scope.rows(tx).put(&row, entry.value.clone())).await;
         result.inspect_err(|_| self.close_entry(&entry.key))

@@ -318,6 +318,20 @@ fn a_step_down_and_a_reload_wait_for_a_plugins_own_rotation() {
     }
 }
 
+/// The old backend owns the storage until its replacement has started.
+#[test]
+#[ignore = "needs go"]
+fn a_backend_that_is_stopping_cannot_begin_a_rotation() {
+    let fixture = start(1, "", "");
+    let api = &fixture.api;
+    api.post("p/outside/rotate-at-cleanup", json!({"delay": "3s"}));
+    api.post("sys/plugins/reload/backend", json!({"mounts": "p"}));
+    let outcome = || fs::read_to_string(fixture.shared().join("cleanup")).unwrap_or_default();
+    wait_until("the cleanup", || !outcome().is_empty());
+    assert!(outcome().contains("readonly storage"), "{}", outcome());
+    api.post("p/outside/rotate-root", Null);
+}
+
 #[test]
 #[ignore = "needs go"]
 fn a_reply_that_the_plugin_lost_is_listed_and_a_step_down_warns() {

@@ -9,6 +9,7 @@ main() {
   step 'Install it on Linux 6.1' guest install_package
   step 'Start three nodes' guest start_nodes
   step 'Initialize the cluster' guest initialize
+  step 'Create an administrator' guest create_administrator
   step 'Mount a plugin' guest mount_plugin
   step 'Run the CI job, and kill the leader' guest run_job
   step 'Use the plugin again, and check the nodes' guest check_nodes

@@ -6,8 +6,8 @@ main() {
   step 'Build both packages' build_packages
   step 'Boot' boot
   step 'Install the previous release' guest install_released
-  step 'Start three nodes' guest start_nodes
-  step 'Initialize the cluster' guest initialize
+  step 'Start three nodes' guest start_released
+  step 'Initialize the cluster' guest initialize_released
   step 'Upgrade one node at a time' guest upgrade
   step 'Create an administrator' guest create_administrator
   step 'Reload valid and invalid configurations' guest reload
@@ -30,6 +30,16 @@ install_released() {
   fails inactive systemctl is-active conclave
 }
 
+# The previous release has no init token, and lacks options for rotating the audit file.
+start_released() {
+  start_nodes '/^init_token_file/d; /rotate_/d'
+}
+
+initialize_released() {
+  initialize 's/^CONCLAVE_TOKEN=.*\) //'
+}
+
+# start_nodes [SED_SCRIPT]: the script changes each node's configuration.
 start_nodes() {
   cd ~ || return
   (follow operate/manual-cluster 'openssl req' && follow operate/manual-cluster '> seal.key')
@@ -45,7 +55,7 @@ start_nodes() {
     follow operate/manual-cluster 'conclave seal.key' "$(as_node $node)"
     follow operate/manual-cluster 'conclave-1.crt' "$(as_node $node)"
     # With the page's own certificates. The backups follow in a later step.
-    example operate/manual-cluster retry_join | sed -E "$(as_node $node)"'
+    example operate/manual-cluster retry_join | sed -E -e "$(as_node $node)" -e "${1:-}" -e '
       s/tls_auto .*/tls_cert_file = "api.crt"\n  tls_key_file = "api.key"/; /^backup/,$d' >"/etc/$(unit $node)/conclave.hcl"
     follow operate/manual-cluster 'enable --now' "$(as_node $node)"
   done
@@ -61,19 +71,20 @@ unit() {
   if [ "$1" = 1 ]; then echo conclave; else echo "conclave-$1"; fi
 }
 
+# initialize [SED_SCRIPT]: the script changes the example of `operator init`.
 initialize() {
   cd ~ || return
-  # The previous release has no init token.
-  follow operate/manual-cluster 'operator init' '/api-ca.crt/d; s/^CONCLAVE_TOKEN=.*\) //' >init.txt
+  follow operate/manual-cluster 'operator init' "/api-ca.crt/d; ${1:-}" >init.txt
   follow operate/manual-cluster 'the root token' "s/\.\.\./$(sed -n 's/^.*Root Token: *//Ip' init.txt)/"
   declare -p CONCLAVE_ADDR CONCLAVE_CACERT CONCLAVE_TOKEN | sed 's/^declare -x/export/' >variables
   eventually has_voters 3
-  follow operate/manual-cluster 'operator safeguards'
   follow operate/manual-cluster 'secret/test'
 }
 
 create_administrator() {
   log_in
+  # The cluster raises its feature level soon after the last node's upgrade.
+  eventually follow operate/manual-cluster 'operator safeguards'
   follow operate/manual-cluster 'policy write' "s/password=-/password=correct-horse/"
   follow operate/manual-cluster 'method=userpass' 's/username=anna/& password=correct-horse/'
 }

@@ -69,7 +69,8 @@ pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<()> {
     let mut variables = vec![("XTASK", std::env::current_exe()?)];
     if stages != [Stage::Cargo] {
         let given = arguments.programs.as_deref();
-        variables.push(("PROGRAMS", given.map_or_else(build_optimized, given_programs)?));
+        // Debug builds work too, but are slow under emulation.
+        variables.push(("PROGRAMS", given.map_or_else(step::build_optimized, given_programs)?));
     }
     if stages.contains(&Stage::Package) {
         let program = |name| released::program(released::with_lower_version(), name);
@@ -120,14 +121,6 @@ fn given_programs(directory: &Path) -> anyhow::Result<PathBuf> {
         anyhow::ensure!(program.is_file(), "{} does not exist", program.display());
     }
     Ok(directory.canonicalize()?)
-}
-
-/// Debug builds work too, but are slow under emulation.
-fn build_optimized() -> anyhow::Result<PathBuf> {
-    let mut build = step::cargo(&["build", "--locked", "--release"]);
-    build.args(["-p", "conclave-server", "-p", "conclave-cli"]);
-    step::run("release-profile programs", build)?;
-    Ok(step::built_folder()?.with_file_name("release"))
 }
 
 /// The directory with a Debian release's disk and kernel. It is rebuilt when its recipe changes.

@@ -77,6 +77,18 @@ pub(crate) fn programs(given: Option<&Path>) -> anyhow::Result<PathBuf> {
     }
 }
 
+/// Builds the server and the CLI in the release profile, and returns their directory. The server
+/// alone would select other features of shared libraries, and so compile most crates again.
+///
+/// # Errors
+/// The build fails.
+pub(crate) fn build_optimized() -> anyhow::Result<PathBuf> {
+    let mut build = cargo(&["build", "--locked", "--release"]);
+    build.args(["-p", "conclave-server", "-p", "conclave-cli"]);
+    run("release-profile programs", build)?;
+    Ok(built_folder()?.with_file_name("release"))
+}
+
 /// The directory in which a build leaves the programs.
 ///
 /// # Errors

@@ -233,8 +233,7 @@ fn debug(program: &str, arguments: &str) -> anyhow::Result<Command> {
 
 /// The path of the server in the release profile.
 fn optimized_server() -> anyhow::Result<PathBuf> {
-    step::run("release build", step::cargo(&words(RELEASE_BUILD)))?;
-    Ok(step::built_folder()?.with_file_name("release").join("conclaved"))
+    Ok(step::build_optimized()?.join("conclaved"))
 }
 
 fn words(line: &str) -> Vec<&str> {
@@ -265,8 +264,6 @@ const DEPLOYED: [&str; 10] = [
 /// A test gets the programs of the target that its reason names.
 const CROSS_BUILDS: [(&str, &cross::Target); 3] =
     [("Wine", &cross::WINDOWS), ("arm64", &cross::ARM64), ("musl", &cross::MUSL)];
-
-const RELEASE_BUILD: &str = "build --quiet --locked --release -p conclave-server";
 
 /// Upgrades a cluster under every workload of the fault matrix, and checks each history.
 const UPGRADE_MATRIX: &str = "--nemesis upgrade --nodes 3 --out target/jepsen/upgrades";

@@ -82,6 +82,11 @@ pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<()> {
         needs::programs(&["go"])?;
         variables.push(("PLUGIN", conclave_testkit::plugins::test_plugin()));
     }
+    // `cargo install --git` reuses the crates of another commit, even if their source differs.
+    let earlier_build = directory().join("cargo");
+    if stages.contains(&Stage::Cargo) && earlier_build.exists() {
+        std::fs::remove_dir_all(earlier_build)?;
+    }
 
     let report = Report::new();
     for stage in stages {
